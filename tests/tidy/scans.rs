@@ -65,7 +65,6 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
     (
         "Commands that concern the whole cluster",
         &[
-            ("state/src/approvals/basis.rs", 2),
             ("state/src/approvals/outdated.rs", 4),
             ("state/src/audit/evidence.rs", 2),
             ("state/src/servers/credentials.rs", 2),
@@ -86,7 +85,7 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
             ("state/src/dispatch/tools.rs", 2),
             ("state/src/grants/parts.rs", 1),
             ("state/src/known.rs", 1),
-            ("state/src/known/table.rs", 1),
+            ("state/src/known/table.rs", 2),
             ("state/src/lib.rs", 3),
             ("state/src/load.rs", 10),
             ("state/src/locks/table.rs", 1),

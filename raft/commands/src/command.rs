@@ -113,8 +113,8 @@ pub use software::{
     SoftwareReport,
 };
 pub use teams::{
-    AccessRequest, AppliedStack, FurtherRole, GuardrailScope, ROW_BITS, TeamCommand, TeamObject,
-    split_row,
+    AccessRequest, AppliedStack, FormerNamespaces, FurtherRole, GuardrailScope, PolicyMark,
+    ROW_BITS, TeamCommand, TeamObject, split_row,
 };
 pub use tools::{
     APPROVAL_TERMS, AdmissionControls, DeferredRule, Definition, EARLY_COUNTS, ExactCall,
@@ -671,6 +671,10 @@ impl Command {
             Self::Console(command) => command.version(),
             Self::Admin(command) => command.version(),
             Self::Export(command) => command.version(),
+            Self::Team(command) => command.version(),
+            Self::Lock(command) if matches!(**command, LockCommand::AddForName { .. }) => {
+                RELEASE_1_2
+            }
             Self::Lock(_) => LOCKS,
             Self::Issuer(_) => IDENTITY,
             Self::LogKeyRotate(_) | Self::AdminTokenRotate(_) => CUSTODY,
@@ -679,7 +683,6 @@ impl Command {
             Self::Connections(_) | Self::SoftwareSeen(_) | Self::SoftwareRestore(_) => SANDBOX,
             Self::Scim(command) => command.version(),
             Self::RefusedWorkloads(_)
-            | Self::Team(_)
             | Self::GrantPutWith(..)
             | Self::Check(_)
             | Self::MarksRestore { .. } => RELEASE_1_1,

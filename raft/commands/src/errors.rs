@@ -131,4 +131,11 @@ pub enum TeamFault {
     NotEmpty,
     #[error("the SSO rules do not offer this access to the user, or not for this long")]
     NotOffered,
+    #[error(
+        "the policy has moved too often while its marks are active, and would no longer find all \
+         of them; wait until they expire"
+    )]
+    MovedTooOften,
+    #[error("the grant has no requested access; to take all access away, revoke the grant")]
+    NotRequested,
 }

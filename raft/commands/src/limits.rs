@@ -388,6 +388,10 @@ pub const FURTHER_ROLES: usize = 12;
 
 /// The objects that one command moves between teams.
 pub const MOVED_OBJECTS: usize = 256;
+/// The former namespaces in which a policy still finds one of its marks. They fit into a record.
+pub const FORMER_NAMESPACES: usize = 8;
+/// The objects that one plan depends on: those of its files, and those that its commands touch.
+pub const PLAN_OBJECTS: usize = 1 << 17;
 
 /// The bytes of one team's SSO grant rules.
 pub const TEAM_RULES_BYTES: usize = 32 << 10;

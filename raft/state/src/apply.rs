@@ -1,5 +1,6 @@
 //! Applies one Raft entry to the state and returns its effects.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::convert::identity;
 
@@ -75,7 +76,6 @@ impl State {
         if !lasting {
             self.prune_counters(&mut entry);
         }
-        self.update_basis(&entry);
         self.close_frames(&mut entry);
         self.effects(entry)
     }
@@ -136,7 +136,14 @@ impl State {
                     return CommandResult::NotDecided(ApprovalFailure::Alone);
                 }
                 let may_void = change.rules().consequences().voids_approvals;
+                // An identity provider sends many commands, and none changes the configuration.
+                let may_cross = !is_brief(&command) && !matches!(change, StateChange::Scim(_));
+                let before =
+                    (may_cross && self.has_pending_basis()).then(|| Box::new(self.clone()));
                 let result = self.command(entry, place.into(), command);
+                if let Some(before) = before {
+                    self.void_changes_crossed_since(entry, &before);
+                }
                 if may_void && self.version() >= APPROVAL_TERMS {
                     self.void_outdated_requests(entry);
                 }

@@ -32,6 +32,7 @@ impl State {
         self.forget_sums(entry);
         self.known.forget_expired(entry);
         self.marks.forget_expired(entry);
+        self.forget_former_marks(entry);
         self.hooks.forget_expired(entry);
         self.forget_changes(entry);
         self.forget_tickets(entry);

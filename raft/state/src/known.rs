@@ -68,21 +68,10 @@ impl State {
             KnownCommand::Add { actor, source, values } => {
                 self.values_add(entry, &actor, source, values)
             }
-            KnownCommand::Remove { actor, holder, set, mut values, fingerprints } => {
+            KnownCommand::Remove { actor, holder, set, values, fingerprints } => {
                 within("values", values.len().max(fingerprints.len()), limits::VALUES_PUT)?;
-                values.retain(|hash| self.known.remove(entry, &(holder, set.clone(), *hash)));
                 self.known.supply(entry, holder, &fingerprints);
-                for hashes in values.chunks(HASHES_PER_RECORD) {
-                    let fields = (describe::single("values", hash_list(hashes)), Vec::new());
-                    let event = AdminEvent {
-                        actor: &actor,
-                        action: AdminAction::SetRemove,
-                        target: &holder.target(),
-                        name: &set,
-                    };
-                    self.described_record(entry, event, &fields);
-                }
-                Ok(if values.is_empty() { UNCHANGED } else { DONE })
+                Ok(self.remove_values(entry, &actor, holder, &set, values))
             }
             KnownCommand::Learn { grant, call, policy, values, fingerprints } => {
                 self.learn(entry, (grant, call, policy), values, &fingerprints)
@@ -231,6 +220,44 @@ impl State {
             self.described_record(entry, event, &fields);
         }
         if hashes.is_empty() { UNCHANGED } else { DONE }
+    }
+
+    fn remove_values(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        holder: SetHolder,
+        set: &Label,
+        mut values: Vec<ValueHash>,
+    ) -> CommandResult {
+        values.retain(|hash| self.known.remove(entry, &(holder, set.clone(), *hash)));
+        for hashes in values.chunks(HASHES_PER_RECORD) {
+            let fields = (describe::single("values", hash_list(hashes)), Vec::new());
+            let target = &holder.target();
+            let event = AdminEvent { actor, action: AdminAction::SetRemove, target, name: set };
+            self.described_record(entry, event, &fields);
+        }
+        if values.is_empty() { UNCHANGED } else { DONE }
+    }
+
+    /// Deletes the sets with some names, of every holder.
+    pub(crate) fn delete_sets_where(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        is_deleted: impl Fn(&str) -> bool,
+    ) {
+        let sets = self.known.set_names().filter(|(_, set)| is_deleted(set));
+        for (holder, set) in Vec::from_iter(sets.cloned()) {
+            let values = self.known_values(holder, &set).keys().copied().collect();
+            self.remove_values(entry, actor, holder, &set, values);
+        }
+    }
+
+    /// Takes the known values of another state. This changes only the memory, so it is for the
+    /// replay of an archive, and never for a node.
+    pub fn take_known_values(&mut self, other: Self) {
+        self.known = other.known;
     }
 
     fn value_fields(

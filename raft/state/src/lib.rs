@@ -50,6 +50,8 @@ use alloc::vec::Vec;
 pub use self::calls::inputs::groups_digest;
 pub use tollbook_commands::{codec, command, errors, limits};
 
+pub use self::approvals::objects::{NamedObject, policies_in};
+pub use self::approvals::trial::{ChangeTrial, TrialStep};
 pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
 pub use self::audit::destinations::Destination;
 pub use self::audit::entry::EntryMeta;
@@ -87,7 +89,7 @@ pub use load::{
     ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, StateLoader,
     digest_of_objects, join_archived_rows,
 };
-pub use rows::console::{BreakGlassUse, ChangeRequest, TeamOrigin};
+pub use rows::console::{BreakGlassUse, ChangeRequest, RequestBasis, TeamOrigin};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
 pub use rows::tools::{
     ApprovalOptions, ApprovalRequest, ApprovalStatus, ApprovalTerms, NamedVotes,

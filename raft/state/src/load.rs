@@ -74,11 +74,10 @@ impl StateLoader {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Result<State, LoadError> {
+    pub fn finish(self) -> Result<State, LoadError> {
         if self.has_rows && !self.has_meta {
             return Err(LoadError::Meta);
         }
-        self.state.build_basis();
         Ok(self.state)
     }
 }

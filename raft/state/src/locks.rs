@@ -95,6 +95,16 @@ impl State {
     ) -> CommandStepResult {
         match command {
             LockCommand::Add { actor, terms } => self.lock_add(entry, &actor, terms),
+            LockCommand::AddForName { actor, mut terms, user } => {
+                within("user", user.len(), limits::NAME_BYTES)?;
+                if self.user_named(&user).is_none() {
+                    self.check_room(Bound::SsoUsers, 1)?;
+                }
+                // A lock that is refused leaves no user behind.
+                let saved = (self.clone(), entry.clone());
+                terms.target.user = self.register_user(entry, &user, None);
+                self.lock_add(entry, &actor, terms).inspect_err(|_| (*self, *entry) = saved)
+            }
             LockCommand::SetEnd { actor, id, until } => {
                 let mut lock = self.lock(id).ok_or(CommandResult::NotFound)?.clone();
                 if lock.terms.until == until {

@@ -74,6 +74,11 @@ impl MarkTable {
         }
     }
 
+    /// The time by which all present marks have expired.
+    pub(crate) fn last_expiry(&self) -> Option<Micros> {
+        self.by_end.iter().next_back().map(|(until, _)| *until)
+    }
+
     pub(crate) fn of_call(&self, call: CallId) -> impl Iterator<Item = MarkId> {
         let all = (call, ValueHash([0; 16]))..=(call, ValueHash([u8::MAX; 16]));
         self.all.range(all).map(|(id, _)| *id)

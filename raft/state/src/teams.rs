@@ -3,6 +3,7 @@
 pub(crate) mod check;
 mod commands;
 pub(crate) mod guardrails;
+mod namespaces;
 mod sso_rules;
 pub(crate) mod table;
 mod view;
@@ -15,6 +16,7 @@ use alloc::vec::Vec;
 pub use self::sso_rules::{join_sso_rules, split_sso_rules};
 use tollbook_audit::actions::{AdminAction, ObjectKind};
 
+use self::check::is_set_of_team;
 use self::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
@@ -24,7 +26,7 @@ use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::BatchProposer;
 use crate::audit::entry::Entry;
 use crate::audit::text;
-use crate::command::{Command, GuardrailScope, ServerId, TeamCommand, TeamObject};
+use crate::command::{Command, GuardrailScope, RELEASE_1_2, ServerId, TeamCommand, TeamObject};
 use crate::effects::Bound;
 use crate::errors::TeamFault;
 use crate::rows::TeamRow;
@@ -174,6 +176,15 @@ impl State {
         commands.extend(self.guardrails().into_iter().map(|(policy, scopes)| {
             TeamCommand::GuardrailPut { actor: actor.into(), policy: policy.into(), scopes }
         }));
+        if self.teams().next().is_some() || !self.teams.namespaces.is_empty() {
+            let namespaces = self.teams.namespaces.iter();
+            let marks = self.teams.former_marks.iter();
+            commands.push(TeamCommand::NamespacesRestore {
+                actor: actor.into(),
+                namespaces: namespaces.map(|(team, it)| (team.clone(), it.clone())).collect(),
+                marks: marks.map(|(mark, former)| (mark.clone(), former.clone())).collect(),
+            });
+        }
         commands.into_iter().map(Command::from).collect()
     }
 
@@ -193,6 +204,19 @@ impl State {
             }
             TeamCommand::GuardrailPut { actor, policy, scopes } => {
                 self.guardrail_put(entry, &actor, &policy, &scopes)
+            }
+            TeamCommand::GuardrailAttach { actor, policy, mut scopes } => {
+                scopes.append(&mut self.guardrails().remove(&*policy).unwrap_or_default());
+                self.guardrail_put(entry, &actor, &policy, &scopes)
+            }
+            TeamCommand::AccessEnd { actor, grant } => {
+                within("actor", actor.len(), limits::NAME_BYTES)?;
+                let stored = self.grant(&grant).ok_or(CommandResult::NotFound)?;
+                stored.access_end().ok_or(TeamFault::NotRequested)?;
+                Ok(self.end_access(entry, &actor, grant))
+            }
+            TeamCommand::NamespacesRestore { actor, namespaces, marks } => {
+                self.namespaces_restore(entry, &actor, namespaces, marks)
             }
             TeamCommand::SsoRulesPut { actor, team, rules } => {
                 self.team_rules_put(entry, &actor, &team, &rules)
@@ -224,6 +248,8 @@ impl State {
                     self.teams.descriptions.len().saturating_add(1),
                     self.limit(Bound::Teams).max,
                 )?;
+                // An earlier release has left the sets of the teams that it removed.
+                self.delete_sets_of_team(entry, actor, name);
             }
         }
         let before = self.team_fields(name);
@@ -249,13 +275,23 @@ impl State {
             return Err(TeamFault::NotEmpty.into());
         }
         drop(holders);
+        self.delete_sets_of_team(entry, actor, &name);
         let fields = (self.team_fields(&name), Vec::new());
         let event =
             AdminEvent { actor, action: AdminAction::TeamRemove, target: &name, name: &name };
         self.described_record(entry, event, &fields);
         self.void_changes_of_team(entry, &name);
+        if self.version() >= RELEASE_1_2 {
+            self.retire_namespace(entry, &name);
+        }
         self.teams.remove(entry, TeamRow::Team(name));
         Ok(DONE)
+    }
+
+    fn delete_sets_of_team(&mut self, entry: &mut Entry, actor: &str, team: &str) {
+        if self.version() >= RELEASE_1_2 {
+            self.delete_sets_where(entry, actor, |set| is_set_of_team(team, set));
+        }
     }
 
     fn team_move(
@@ -279,6 +315,13 @@ impl State {
         if self.grants_against_move(&objects, to).next().is_some() {
             return Err(TeamFault::ForeignPolicy.into());
         }
+        let mut marks = BTreeMap::new();
+        for object in &objects {
+            if let TeamObject::Policy(name) = object {
+                marks.extend(self.marks_after_move(name, to)?);
+            }
+        }
+        let locks = self.locks_moving_with(&objects);
         // The replay of an archive applies the records one by one. So a policy leaves its team
         // before the servers do, and joins the next one after them.
         let (policies, others): (Vec<_>, Vec<_>) =
@@ -288,11 +331,24 @@ impl State {
                 self.set_team(entry, actor, policy.clone(), None);
             }
         }
-        for object in others.into_iter().chain(policies) {
+        for object in others.into_iter().chain(policies).chain(locks) {
             self.set_team(entry, actor, object, to);
+        }
+        for (mark, former) in marks {
+            self.set_former_marks(entry, actor, mark, former);
         }
         self.void_outdated_requests(entry);
         Ok(DONE)
+    }
+
+    /// The locks that the teams of these servers have placed on them. Central locks stay central.
+    fn locks_moving_with(&self, objects: &[TeamObject]) -> Vec<TeamObject> {
+        let locks = self.locks.all().filter(|_| self.version() >= RELEASE_1_2);
+        let on_servers = locks.filter(|lock| {
+            lock.terms.target.server.is_some_and(|id| objects.contains(&TeamObject::Server(id)))
+        });
+        let all = on_servers.map(|lock| TeamObject::Lock(lock.terms.id));
+        all.filter(|lock| self.team_of(lock).is_some()).collect()
     }
 
     /// Gives an object to a team, or makes it central, and records that if it is a change.
@@ -326,7 +382,10 @@ impl State {
 
     fn team_fields(&self, name: &str) -> DescribedFields {
         self.teams.descriptions.get(name).map_or_else(Vec::new, |description| {
-            Vec::from([("name", name.into()), ("description", description.clone())])
+            let mut fields =
+                Vec::from([("name", name.into()), ("description", description.clone())]);
+            fields.extend(self.teams.namespaces.get(name).map(|it| ("namespace", it.clone())));
+            fields
         })
     }
 
@@ -356,7 +415,15 @@ impl State {
                 };
                 self.describe(entry, object, 0, &self.guardrail_fields(scope));
             }
-            TeamRow::Roles(_) => {}
+            TeamRow::FormerMarks(mark) => {
+                let object = BaselineObject {
+                    kind: ObjectKind::TeamObject.name(),
+                    target: &namespaces::target_of(mark),
+                    name: &mark.policy,
+                };
+                self.describe(entry, object, 0, &self.former_mark_fields(mark));
+            }
+            TeamRow::Roles(_) | TeamRow::Namespace(_) => {}
         }
         rows.next()
     }

@@ -205,6 +205,8 @@ fn add_team_topics(row: &TeamRow, changed: &mut Changed) {
             changed.extend([Topic::Policy(name.clone()), Topic::SsoAccess]);
         }
         TeamRow::Object(TeamObject::Credential(_) | TeamObject::Lock(_))
+        | TeamRow::FormerMarks(_)
+        | TeamRow::Namespace(_)
         | TeamRow::Roles(_)
         | TeamRow::Team(_) => {}
     }

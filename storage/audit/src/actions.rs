@@ -89,6 +89,7 @@ actions! {
     }
     Configuration = "configuration" { Apply = "apply" }
     Confirmation = "confirmation" {
+        ApprovalDisplace = "approval_displace",
         ApproverGroup = "approver_group",
         OwnerConfirm = "owner_confirm",
     }
@@ -172,7 +173,7 @@ actions! {
         SuspensionRemove = "suspension_remove",
     }
     Team = "team" { TeamPut = "team_put", TeamRemove = "team_remove" }
-    TeamObject = "team_object" { TeamMove = "team_move" }
+    TeamObject = "team_object" { TeamMarks = "team_marks", TeamMove = "team_move" }
     Tool = "tool" {
         ToolsAccept = "tools_accept",
         ToolsPin = "tools_pin",

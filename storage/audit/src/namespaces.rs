@@ -16,7 +16,7 @@ pub enum Namespace<'a> {
     /// A grant's policy that has no team.
     #[default]
     Central,
-    /// A grant's policy that belongs to this team.
+    /// A grant's policy whose team has this namespace.
     Team(&'a str),
     /// The guardrail of this name.
     Guardrail(&'a str),
@@ -53,6 +53,13 @@ impl<'a> Namespace<'a> {
         }
         name
     }
+}
+
+/// The team that has this namespace. That is the team's name, with a number after a dot if a
+/// removed team had the name before.
+#[must_use]
+pub fn team_in(namespace: &str) -> &str {
+    namespace.split_once('.').map_or(namespace, |(team, _)| team)
 }
 
 /// The guardrail in the name of a rule or a counter, if it has one.

@@ -83,6 +83,7 @@ const fn is_followed(kind: ObjectKind) -> bool {
         | ObjectKind::Server
         | ObjectKind::SsoRules
         | ObjectKind::Suspension
+        | ObjectKind::Team
         | ObjectKind::TeamObject
         | ObjectKind::Tool => true,
         ObjectKind::Capture
@@ -105,7 +106,6 @@ const fn is_followed(kind: ObjectKind) -> bool {
         | ObjectKind::Set
         | ObjectKind::Shadow
         | ObjectKind::SignIn
-        | ObjectKind::Team
         | ObjectKind::TwoPerson
         | ObjectKind::User => false,
     }

@@ -92,7 +92,7 @@ fn objects_are_removed_only_with_prune_and_everything_only_with_a_further_flag()
 }
 
 #[test]
-fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
+fn a_reviewed_plan_is_refused_once_its_objects_or_the_files_have_changed() {
     let fixture = ClusterFixture::of(1, "");
     let file = fixture.file("c.yaml", &OPEN);
     let id = || {
@@ -101,6 +101,9 @@ fn a_reviewed_plan_is_refused_once_the_cluster_or_the_files_have_changed() {
     };
     let first = id();
     fixture.user("bob", "reader");
+    assert_eq!(id(), first);
+    let policy = fixture.file("open.json", &json!({"version": "1"}));
+    fixture.run(&format!("policy apply open {policy}"), 0);
     assert_has(&fixture.run(&format!("apply {file} --plan {first}"), 6), "TB-APPLY-OUTDATED");
     let second = id();
     fixture.file("c.yaml", &OPEN.replace("open", "wide"));

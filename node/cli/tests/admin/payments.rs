@@ -1,6 +1,6 @@
 //! Marks on the calls of a running cluster.
 
-mod checks;
+pub(crate) mod checks;
 mod execution;
 mod several_requests;
 
@@ -48,7 +48,7 @@ fn pay(agent: &Agent, amount: &Value) -> String {
 }
 
 /// The result of a recheck of everything in a backup.
-fn recheck(node: &Node, folder: &Path) -> String {
+pub(crate) fn recheck(node: &Node, folder: &Path) -> String {
     let folder = folder.to_str().unwrap();
     node.json(&["backup", "create", folder]);
     let key = node.dir.join("keys/seal.key");

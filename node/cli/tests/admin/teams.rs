@@ -2,6 +2,7 @@
 
 mod access_requests;
 mod guardrails;
+mod moves;
 mod routes;
 
 use serde_json::json;
@@ -149,4 +150,41 @@ fn a_restore_keeps_teams_guardrails_roles_and_counters() {
     let agent = agent.at(&node);
     assert_has(&agent.call("pay", &json!({})), "limit");
     assert_has(&agent.call("ask", &json!({})), "No.");
+}
+
+#[test]
+fn a_teams_approver_cannot_approve_what_only_the_centre_may_change() {
+    let fixture = ClusterFixture::of(1, "");
+    furnish(&fixture, Some("red"), "red.s", "ann");
+    fixture.run("credential set secret --from env:VALUE", 0);
+    let (_, red) = fixture.user("red", "approver@red");
+    let [root, bob] = ["root", "bob"].map(|name| fixture.user(name, "administrator").1);
+    fixture.run("two-person everything", 0);
+    let (_, id) =
+        submit(&fixture, &format!("server set red.s --header Key:stored:secret --team red {root}"));
+    assert_has(&fixture.run(&format!("approval approve {id} {red}"), 5), "central administrator");
+    assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "`secret`, which is central");
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+}
+
+#[test]
+fn a_team_lists_its_changes_and_what_its_policies_can_name() {
+    let fixture = ClusterFixture::of(1, "");
+    for (team, name) in [(Some("red"), "red.s"), (Some("blue"), "blue.s"), (None, "core")] {
+        furnish(&fixture, team, name, "ann");
+    }
+    let (_, tina) = fixture.user("tina", "administrator@red");
+    fixture.run(&format!("lock add --server red.s --reason drill {tina}"), 0);
+    let changes = fixture.run(&format!("audit changes {tina} --output jsonl"), 0);
+    assert!(changes.contains("drill") && changes.contains("grant_"), "{changes}");
+    assert!(!changes.contains("blue") && !changes.contains("core"), "{changes}");
+    let url = tollbook_kit::mock::serve(|_| tollbook_kit::mock::response(200, "", ""));
+    fixture.run(&format!("check add scanner --url {url}/hidden"), 0);
+    fixture.run(&format!("destination add desk --type http --url {url}/hidden"), 0);
+    for (kind, name) in [("check", "scanner"), ("destination", "desk")] {
+        for format in ["table", "json"] {
+            let listed = fixture.run(&format!("{kind} list --output {format} {tina}"), 0);
+            assert!(listed.contains(name) && !listed.contains("hidden"), "{listed}");
+        }
+    }
 }

@@ -314,6 +314,7 @@ pub(crate) fn authenticate(
         Some(server) => {
             let (_, part) = state.parts_of(grant).find(|(_, part)| part.server == server)?;
             Grant::of(state, part, presented)
+                .filter(|_| !closed_servers(state, presented).contains(&server))
         }
     })?;
     // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
@@ -373,12 +374,22 @@ pub(crate) struct GrantPart {
 /// The servers that a grant has now, ordered by prefix, if it is still active.
 pub(crate) fn parts(replica: &Replica, whole: &Grant) -> Result<Vec<GrantPart>, Refusal> {
     live(replica, whole.id, &whole.presented, |state, grant| {
-        let parts = state.parts_of(grant).filter_map(|(prefix, part)| {
+        let closed = closed_servers(state, &whole.presented);
+        let parts = state.parts_of(grant).filter(|(_, part)| !closed.contains(&part.server));
+        let parts = parts.filter_map(|(prefix, part)| {
             let grant = Grant::of(state, part, &whole.presented)?;
             Some(GrantPart { prefix: prefix.into(), grant })
         });
         parts.collect()
     })
+}
+
+/// The servers that an SSO token no longer opens, although its grant still has them.
+fn closed_servers(state: &State, presented: &Presented) -> Vec<ServerId> {
+    match &presented.token {
+        PresentedToken::Access(under, _) => state.servers_closed_to(*under),
+        PresentedToken::Issued(_) | PresentedToken::Token(_) => Vec::new(),
+    }
 }
 
 /// The grant's part that has this prefix.

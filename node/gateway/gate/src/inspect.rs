@@ -12,13 +12,13 @@ use smol_str::SmolStr;
 use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::{DataMarkers, reply, with_meta, with_notice};
 use tollbook_policy::{
-    Delivery, FilterOutcome, LABELS_KEY, LabelsInsertionPoint, PolicyStack, ResultReader,
-    write_labels,
+    Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, PolicyStack,
+    ResultReader, write_labels,
 };
 use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
 use crate::answer::refusal::RequesterInfo;
-use crate::checks::results::{CheckScope, ResultChecker};
+use crate::checks::results::{CheckScope, CheckedMessages, ResultChecker};
 use crate::known::learn::TrustedResponse;
 use crate::limits::INLINE_COST_MAX;
 
@@ -42,6 +42,14 @@ pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
         READER.with_borrow_mut(|reader| reader.read(body).and_then(classify_simple_response))
     });
     usual.flatten().map_or_else(|| inspect(body), ServerMessage::Response)
+}
+
+fn unless_blocked<'m>(came: &'m [u8], delivery: &'m Delivery) -> Option<&'m [u8]> {
+    match delivery {
+        Delivery::Unchanged => Some(came),
+        Delivery::Redacted(rest) => Some(rest.as_bytes()),
+        Delivery::Withheld(_) => None,
+    }
 }
 
 /// Applies response rules and labels to one call's messages, under the policy that admitted it.
@@ -108,20 +116,7 @@ impl Inspector {
         message: &Bytes,
         limit: Option<u64>,
     ) -> (Delivery, Option<LabelsInsertionPoint>) {
-        let inspection = self.policy.inspection(self.tool.as_deref());
-        let is_cheap =
-            message.len() <= INLINE_BYTES_MAX && inspection.cost(message.len()) <= INLINE_COST_MAX;
-        let examined = if is_cheap {
-            Ok(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)))
-        } else {
-            let (policy, tool) = (self.policy.clone(), self.tool.clone());
-            let message = message.clone();
-            tokio::task::spawn_blocking(move || {
-                policy.inspection(tool.as_deref()).examine(&message)
-            })
-            .await
-        };
-        let Ok(mut examined) = examined else {
+        let Some(mut examined) = self.filter(message, |all| Some(all)).await else {
             let reason = "The answer could not be inspected.".to_owned();
             return (Delivery::Withheld(reason), None);
         };
@@ -149,17 +144,41 @@ impl Inspector {
         (delivery, labels_place)
     }
 
-    /// Blocks a message unless all checks let it pass. They see it after redaction.
-    async fn ask_checks(&self, checker: &ResultChecker, came: &[u8], examined: &mut FilterOutcome) {
-        let message = match &examined.delivery {
-            Delivery::Unchanged => came,
-            Delivery::Redacted(rest) => rest.as_bytes(),
-            Delivery::Withheld(_) => return,
-        };
+    /// Applies the rules that `select` takes from the call's. `None` if it takes none, or if they
+    /// could not be applied.
+    async fn filter(
+        &self,
+        message: &Bytes,
+        select: fn(Inspection<'_>) -> Option<Inspection<'_>>,
+    ) -> Option<FilterOutcome> {
+        let inspection = select(self.policy.inspection(self.tool.as_deref()))?;
+        if message.len() <= INLINE_BYTES_MAX && inspection.cost(message.len()) <= INLINE_COST_MAX {
+            return Some(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)));
+        }
+        let (policy, tool, message) = (self.policy.clone(), self.tool.clone(), message.clone());
+        let examine = move || Some(select(policy.inspection(tool.as_deref()))?.examine(&message));
+        tokio::task::spawn_blocking(examine).await.ok().flatten()
+    }
+
+    /// Blocks a message unless all checks let it pass. They see it after redaction, but those of
+    /// guardrails before a team's.
+    async fn ask_checks(
+        &self,
+        checker: &ResultChecker,
+        came: &Bytes,
+        examined: &mut FilterOutcome,
+    ) {
+        let Some(delivered) = unless_blocked(came, &examined.delivery) else { return };
         let tool = self.tool.as_deref();
-        if let Some(blocking) =
-            checker.blocking((self.policy.inspection(tool), tool), message).await
-        {
+        let inspection = self.policy.inspection(tool);
+        let mut messages = CheckedMessages { delivered, before_team: Some(delivered) };
+        let central;
+        if inspection.before_team().is_some() && examined.delivery != Delivery::Unchanged {
+            central = self.filter(came, |all| all.before_team()).await;
+            messages.before_team =
+                central.as_ref().and_then(|it| unless_blocked(came, &it.delivery));
+        }
+        if let Some(blocking) = checker.blocking((inspection, tool), messages).await {
             examined.finds.push((blocking.rule, 1));
             (examined.delivery, examined.text_bytes) = (Delivery::Withheld(blocking.message), 0);
         }

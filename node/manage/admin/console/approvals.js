@@ -117,7 +117,7 @@ const namedVotes = ({ approved_by = [] }) =>
 const wholeText = (about, text) => [el("h3", {}, about), el("pre", {}, text.replaceAll("\r", ""))];
 
 /** @type {(asked: Api["AskedCallInFull"]) => Child} */
-function plan({ plan: items = [], differences = [], text, change }) {
+function plan({ plan: items = [], differences = [], outdated_by = [], text, change }) {
   const steps = items.map(({ action, kind, name, details: lines, documents = {}, widens }) =>
     el(
       "li",
@@ -133,6 +133,8 @@ function plan({ plan: items = [], differences = [], text, change }) {
   );
   return section(
     "What would change",
+    outdated_by.length > 0 &&
+      notice("unsure", ["Changed since the request: ", foreign(outdated_by.join(", "))]),
     steps.length > 0 && el("ul", {}, steps),
     differenceList(differences),
     !items.length && (text ? wholeText("Proposed policy", text) : line(change)),

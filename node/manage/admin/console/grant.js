@@ -31,7 +31,7 @@ export async function page({ query, me }) {
   const { id, name, owner, binding } = grant;
   const [usage, signIns, user, warning] = await Promise.all([
     api(address("usage", { name })),
-    owner ? centralApi(address("sign-ins", { owner }), []) : [],
+    owner ? api(address("sign-ins", { owner })) : [],
     centralApi(path("owners", owner ?? id), undefined).catch(() => undefined),
     managed("grant", name),
   ]);
@@ -51,6 +51,7 @@ export async function page({ query, me }) {
       (one) => one && box("", one),
     ),
     Expires: time(grant.expires),
+    "Requested access until": grant.requested_until && time(grant.requested_until),
     Revoked: time(grant.revoked),
     "Last used": time(used?.last_used),
     Limits: limitsUsed(used?.limits ?? []),
@@ -60,8 +61,10 @@ export async function page({ query, me }) {
       `Grant ${name}`,
       link("View calls", "audit-log", { grant: id }),
       may(me, "administrator") &&
-        !grant.revoked &&
-        changeButtons(grant, !!used?.is_of_sign_ins, () => warning(name)),
+        !grant.revoked && [
+          grant.requested_until && endRequestButton(grant),
+          changeButtons(grant, !!used?.is_of_sign_ins, () => warning(name)),
+        ],
     ),
     warning(name),
     box(
@@ -107,6 +110,19 @@ function compared(active, name) {
   };
   return [later(differences()), confirm];
 }
+
+/** @type {(grant: Api["Grant"]) => Child} */
+const endRequestButton = ({ id, name }) =>
+  dialogButton("End requested access", "danger", () => ({
+    title: "End the requested access?",
+    about: line("The user keeps the access that the SSO rules give them without a request."),
+    label: "End access",
+    words: () => ["grant", "end-request", name],
+    run: () =>
+      api(path("grants", id, "requested-access"), { method: "DELETE" }).then(() =>
+        refresh("Requested access ended."),
+      ),
+  }));
 
 /** A grant that comes from SSO follows the SSO rules, so it can only be revoked.
  * @type {(grant: Api["Grant"], isOfSso: boolean, warning: () => Child) => Child} */

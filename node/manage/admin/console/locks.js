@@ -95,7 +95,7 @@ function lockDialog(me, targets) {
   const selectors = box(
     "stack",
     ["Server", "Tool", "User", "Grant"].map((name) => field(name, { name: name.toLowerCase() })),
-    checkbox("Accept an unlisted tool name", { name: "unlisted" }),
+    checkbox("Accept an unlisted tool or a user who has not signed in", { name: "unlisted" }),
   );
   selectors.hidden = targets.length > 0;
   /** @type {(event: Event) => void} */

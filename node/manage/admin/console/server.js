@@ -187,8 +187,8 @@ function changeButtons(server, warning) {
       label: "Remove server",
       words: () => ["server", "remove", name],
       run: () =>
-        api(path("servers", name), { method: "DELETE", revision }).then(() =>
-          leave(`Server ${name} removed.`, "servers"),
+        api(path("servers", name), { method: "DELETE", revision }).then(({ warnings = [] }) =>
+          leave([`Server ${name} removed.`, warnings.map((one) => box("", prose(one)))], "servers"),
         ),
     })),
   ];

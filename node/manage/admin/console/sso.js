@@ -1,7 +1,7 @@
 // The SSO page: the identity provider's rules, and the clients that are signed in.
 
 import { dialogButton, managed, refresh } from "./actions.js";
-import { api, centralApi, ifMissing, may, path } from "./api.js";
+import { api, ifMissing, may, path } from "./api.js";
 import {
   address,
   details,
@@ -35,7 +35,7 @@ const EXAMPLE = {
 export async function page({ query, me }) {
   const [active, signIns, warning] = await Promise.all([
     api("sign-in").catch(ifMissing),
-    centralApi(address("sign-ins", pageOf(query)), undefined),
+    api(address("sign-ins", pageOf(query))),
     managed("sso"),
   ]);
   const text = JSON.stringify(active?.rules ?? EXAMPLE, null, 2);
@@ -75,6 +75,7 @@ export async function page({ query, me }) {
               Issuer: provider?.issuer,
               "Client ID": provider?.client_id,
               "Redirect URI": active.redirect,
+              "Groups of this team": active.team_groups?.join(", "),
               Revision: `${active.revision}`,
             }),
             details("All rules", el("pre", {}, text)),
@@ -84,10 +85,8 @@ export async function page({ query, me }) {
           ]
         : empty("SSO is not set up."),
     ),
-    signIns && [
-      await scimCard(me),
-      section("Sign-ins", paged("sso", query, signIns, signInTable(signIns.items, me))),
-    ],
+    !sessionStorage.team && (await scimCard(me)),
+    section("Sign-ins", paged("sso", query, signIns, signInTable(signIns.items, me))),
   ];
 }
 
@@ -106,6 +105,7 @@ export const signInTable = (all, me) =>
         () => null,
         ({ id }) =>
           may(me, "administrator") &&
+          !sessionStorage.team &&
           dialogButton("End", "danger", () => ({
             title: "End this sign-in?",
             about: line("The client's token stops working. The user can sign in again."),

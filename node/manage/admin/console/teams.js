@@ -68,6 +68,7 @@ const removeButton = ({ name }) =>
     title: `Remove team ${name}?`,
     label: "Remove team",
     words: () => ["team", "remove", name],
+    about: line("This also deletes the team's known values."),
     run: () => api(path("teams", name), { method: "DELETE" }).then(() => refresh("Team removed.")),
   }));
 
@@ -88,7 +89,10 @@ const attachButton = (old) =>
     ],
     run: async ({ policy, all, teams, servers }) => {
       const body = { all: !!all, teams: names(teams), servers: names(servers) };
-      const { warnings } = await api(path("guardrails", policy), { method: "PUT", body });
+      // Only "Change" has shown the present places, so only it may replace them.
+      const { warnings } = await (old
+        ? api(path("guardrails", policy), { method: "PUT", body })
+        : api(path("guardrails", policy, "attach"), { body }));
       return [
         notice("allow", "Guardrail saved."),
         warnings.map((one) => notice("unsure", prose(one))),

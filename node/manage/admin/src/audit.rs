@@ -11,6 +11,7 @@ pub(crate) mod files;
 pub(crate) mod log_search;
 pub(crate) mod missing;
 pub(crate) mod records;
+mod team_changes;
 
 use http::StatusCode;
 
@@ -46,6 +47,14 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::ExportBegun>(),
         get("audit/records", Read, records::records, "List audit records, oldest first")
             .sends(LINES),
+        get(
+            "audit/changes",
+            Read,
+            team_changes::list,
+            "List the records of a team's changes, oldest first",
+        )
+        .sends(LINES)
+        .for_teams(),
         post("audit/calls", Read, calls::search, "Search calls; payloads need the role `auditor`")
             .output(StatusCode::OK, LINES, Some(schema_of::<CallLine>))
             .for_teams(),

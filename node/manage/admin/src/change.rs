@@ -5,5 +5,6 @@
 //! `tollbook apply` both use it, so both make the same checks.
 
 pub(crate) mod checks;
+pub(crate) mod effects;
 pub(crate) mod keys;
 pub(crate) mod submit;

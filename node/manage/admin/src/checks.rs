@@ -13,7 +13,8 @@ use crate::web::route::{AdminRoute, delete, get, post, put};
 pub(crate) fn routes() -> Vec<AdminRoute> {
     vec![
         get("checks", Read, handlers::list, "List external checks")
-            .returns::<Vec<api::CheckStatus>>(),
+            .returns::<Vec<api::CheckStatus>>()
+            .for_teams(),
         get("checks/{name}", Read, handlers::show, "Get an external check")
             .returns::<api::CheckStatus>(),
         put(

@@ -1,5 +1,6 @@
 //! Configuration as code: `tollbook export`, `plan` and `apply`.
 
+mod basis;
 pub(crate) mod describe;
 pub(crate) mod expiry;
 pub(crate) mod export;

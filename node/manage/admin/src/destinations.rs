@@ -17,7 +17,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             handlers::list,
             "List destinations, with their backlogs and errors",
         )
-        .returns::<Vec<api::DestinationStatus>>(),
+        .returns::<Vec<api::DestinationStatus>>()
+        .for_teams(),
         put(
             "destinations/{name}",
             Administer,

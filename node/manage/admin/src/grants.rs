@@ -53,6 +53,14 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         delete("grants/{name}", Administer, handlers::revoke, "Revoke a grant")
             .returns::<api::Grant>()
             .for_teams(),
+        delete(
+            "grants/{name}/requested-access",
+            Administer,
+            handlers::end_requested,
+            "End a grant's requested access, and keep its user's standing access",
+        )
+        .returns::<api::Grant>()
+        .for_teams(),
         post("grants/{name}/extend", Administer, handlers::extend, "Extend a grant")
             .returns::<api::Grant>()
             .may_wait()

@@ -12,6 +12,8 @@ use tollbook_raft::{CommitError, Replica};
 use tollbook_state::command::{Command, TeamCommand};
 use tollbook_state::{CommandResult, Micros, State, codec};
 
+use crate::change::effects::EffectScope;
+
 #[derive(Clone, Debug)]
 pub(crate) struct ScopedReplica {
     whole: Replica,
@@ -48,6 +50,20 @@ impl ScopedReplica {
     /// The team for which the request acts.
     pub(crate) fn team(&self) -> Option<&str> {
         self.team.as_ref().map(|team| &*team.name)
+    }
+
+    /// For whom the request's commands are applied, and whether it may read of central objects.
+    pub(crate) fn effect_scope(&self) -> EffectScope<'_> {
+        let reader = self.team.as_ref().filter(|team| !team.is_central);
+        EffectScope { team: self.team(), reader: reader.map(|team| &*team.name) }
+    }
+
+    /// Reads the request's view, and the whole state of the same moment.
+    pub(crate) fn read_with_whole<T>(&self, look: impl FnOnce(&State, &State) -> T) -> T {
+        self.whole().read(|whole| match self.team() {
+            Some(team) => look(&whole.team_view(team), whole),
+            None => look(whole, whole),
+        })
     }
 
     /// The whole state, whoever asks. Find the object with [`Self::read`] first.

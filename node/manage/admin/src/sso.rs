@@ -28,7 +28,8 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
             .may_wait()
             .for_teams(),
         get("sign-ins", Read, handlers::list, "List SSO sign-ins")
-            .returns::<api::ListOrPage<api::SignIn>>(),
+            .returns::<api::ListOrPage<api::SignIn>>()
+            .for_teams(),
         delete("sign-ins/{id}", Administer, handlers::end, "End an SSO sign-in")
             .returns::<api::SignIn>(),
     ]

@@ -10,6 +10,7 @@ mod policies;
 mod production;
 mod scim;
 mod servers;
+pub mod teams;
 mod users;
 
 use std::collections::BTreeMap;

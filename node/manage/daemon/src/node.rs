@@ -107,6 +107,8 @@ pub struct ServingNode {
     pub data: SocketAddr,
     /// The admin listener's address.
     pub admin: SocketAddr,
+    /// The SSO listener's address, if it has one.
+    pub sso: Option<SocketAddr>,
     /// The UDP address for peers.
     pub peer: SocketAddr,
     background: TaskTracker,
@@ -148,6 +150,7 @@ impl ServingNode {
         let admin = bind(&config.listen.admin.to_string()).await?;
         let (data_at, admin_at) = (address(&data)?, address(&admin)?);
         let (sso_listener, sso) = sso::listen(&config).await?;
+        let sso_at = sso_listener.as_ref().map(address).transpose()?;
         check_plain(&config, data_at, admin_at)?;
         let certificates = Certificates::read(&config)?;
         dir.check_undiverged()?;
@@ -168,8 +171,7 @@ impl ServingNode {
         let signed = dir.newest_note()?;
         let identity = Arc::new(identity(dir, config, quic, start.clock)?);
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
-        let own = [&data, &admin].into_iter().chain(&sso_listener).flat_map(address);
-        let own_ports = own.map(|address| address.port()).collect();
+        let own_ports = [data_at, admin_at].iter().chain(&sso_at).map(SocketAddr::port).collect();
         let kept = (&identity, &vault, sso);
         let arguments = LegacyArgumentStore::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
@@ -198,6 +200,7 @@ impl ServingNode {
             node,
             data: data_at,
             admin: admin_at,
+            sso: sso_at,
             peer: peer_at,
             background,
             _call_threads: threads,

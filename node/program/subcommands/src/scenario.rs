@@ -31,8 +31,10 @@ use tollbook_gate::decide::tools::{CompiledTool, PinnedTool};
 use tollbook_gate::inventory::{Difference, ListedTool, PageExtent};
 use tollbook_gate::known::NewValue;
 use tollbook_policy::CallInputs;
-use tollbook_policy::PolicyStack;
-use tollbook_state::command::{CheckAnswer, CheckDecision, SetHolder};
+use tollbook_policy::{Guardrail, PolicyStack};
+use tollbook_state::command::{
+    AppliedStack, CheckAnswer, CheckDecision, GuardrailScope, PolicyDigest, SetHolder, TeamCommand,
+};
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -151,6 +153,27 @@ impl ScenarioGateway {
         let put = policy_put(ACTOR, name, "", &policy);
         self.policies.insert(name.to_owned(), policy);
         self.change(Command::PolicyPut(put))
+    }
+
+    /// Applies a policy, and attaches it to all servers as a guardrail.
+    pub fn add_guardrail(&mut self, name: &str, policy: Arc<Policy>) -> Effect {
+        self.apply(name, policy);
+        let scopes = [GuardrailScope::All].into();
+        self.change(TeamCommand::GuardrailAttach {
+            actor: ACTOR.into(),
+            policy: name.into(),
+            scopes,
+        })
+    }
+
+    /// The policy of this name with the server's guardrails.
+    fn stack(&self, server: ServerId, name: &str) -> Option<PolicyStack> {
+        let guardrails = self.state.guardrails_on(server).into_iter().map(|stored| {
+            let policy = Arc::clone(self.policies.get(&stored.name)?);
+            Some(Guardrail { name: stored.name.clone(), policy })
+        });
+        let guardrails = guardrails.collect::<Option<_>>()?;
+        Some(PolicyStack::new(Arc::clone(self.policies.get(name)?), None, guardrails))
     }
 
     /// Adds a server, unless there is one of this name.
@@ -285,7 +308,7 @@ impl ScenarioGateway {
     ) -> Option<ScenarioCallResult> {
         let grant = self.state.grant(&GrantId(id_of(grant)))?.clone();
         let name = grant.policy.as_ref()?;
-        let policy = PolicyStack::from(Arc::clone(self.policies.get(name)?));
+        let policy = self.stack(grant.server, name)?;
         let (state, accepted) = self.state.pin(grant.server, tool);
         let pinned = PinnedTool {
             state,
@@ -372,7 +395,11 @@ impl ScenarioGateway {
         self.new_values.insert(call, new);
         let locks = ruled.auto_locks(policy, call, tool).map(IntentField::AutoLock);
         let own = [IntentField::Controls(vec![controls]), IntentField::Values(Box::new(used))];
-        Some(locks.chain(ruled.option_fields(call)).chain(own).collect())
+        let guardrails = policy.guardrails().iter().map(|it| PolicyDigest(it.policy.digest()));
+        let denials = vec![(call, ruled.denied_by.0)];
+        let stack = AppliedStack { team: None, guardrails: guardrails.collect(), denials };
+        let stack = IntentField::Stack(Box::new(stack));
+        Some(locks.chain(ruled.option_fields(call)).chain(own).chain([stack]).collect())
     }
 
     fn answer(

@@ -53,6 +53,9 @@ pub struct Grant {
     /// The trusted issuer whose JWTs use the grant. The grant then has no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
+    /// If it has its policy from an approved access request: when that access ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_until: Option<String>,
 }
 
 /// Whether a grant is valid.

@@ -16,7 +16,7 @@ pub struct NewLock {
     /// A tool, by the server's own name for it.
     #[serde(default)]
     pub tool: Option<String>,
-    /// Accept a tool name that no server has listed.
+    /// Accept a tool that no server has listed, and a user who has not signed in yet.
     #[serde(default)]
     pub unlisted: bool,
     /// A user's name or ID.

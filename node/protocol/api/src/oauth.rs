@@ -22,6 +22,9 @@ pub struct ActiveSsoRules {
     /// Each team's grant rules, which follow those in `rules`.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub team_grants: BTreeMap<String, Vec<Value>>,
+    /// For a team that has a limit: the groups to whose members it may give access.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team_groups: Option<Vec<String>>,
 }
 
 /// One user's sign-in from one client to one server.

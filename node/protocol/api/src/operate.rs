@@ -74,6 +74,9 @@ pub struct NodeHealth {
 pub struct Diagnoses {
     /// Errors first.
     pub findings: Vec<Diagnosis>,
+    /// What the operator should know, although it is no fault.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// The production checklist, as one node sees it.

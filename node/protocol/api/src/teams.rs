@@ -18,6 +18,9 @@ pub struct Team {
     pub credentials: Vec<String>,
     /// Each user with their roles in the team, such as `anna (approver)`.
     pub members: Vec<String>,
+    /// After a removal: what has ended with the team.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A team's settings.

@@ -278,6 +278,9 @@ pub struct AskedCallInFull {
     /// What any other pending change would do. `text` then has the same as lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<super::PlanItem>,
+    /// The objects whose change made the request void.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outdated_by: Vec<String>,
 }
 
 /// The reasons for rejecting an approval request.

@@ -358,6 +358,13 @@ impl Policy {
         self.hide.binary_search_by(|name| by_length(name, tool)).is_ok()
     }
 
+    /// Whether the policy names a tool whose name differs from this one only in letter case.
+    pub(crate) fn respells(&self, tool: &str) -> bool {
+        let folded_tool = crate::fold::folded(tool);
+        let mut names = self.tools.iter().map(|(name, _)| name).chain(&self.hide);
+        self.plan(tool).is_none() && names.any(|name| crate::fold::folded(name) == folded_tool)
+    }
+
     pub(crate) fn plan(&self, tool: &str) -> Option<&Plan> {
         let at = self.tools.binary_search_by(|(name, _)| by_length(name, tool)).ok()?;
         self.tools.get(at).map(|(_, plan)| plan)

@@ -7,6 +7,7 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
+pub use self::control::redacts_before_check;
 use self::recorded::{newly_recorded, reads_same_of_caller};
 use self::rules::{RuleStep, compare_limits, compare_rules};
 use crate::digest::{DocumentPart, digest_of};

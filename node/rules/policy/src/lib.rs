@@ -65,7 +65,7 @@ pub use self::counters::Counters;
 pub use self::decide::Truth;
 pub use self::definition::ToolDefinition;
 pub use self::detect::Detector;
-pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts};
+pub use self::diff::{Change, Direction, diff, is_stricter, only_restricts, redacts_before_check};
 pub use self::digest::{call_digest, call_digest_without_input};
 pub use self::effects::CallEffects;
 pub use self::explain::{Explanation, LimitCause, without_policy};
@@ -78,7 +78,7 @@ pub use self::input_selection::NeededInputs;
 pub use self::inputs::{CallInputs, CallerClaims, ConditionEdition, LocalTime};
 pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest, team_of_set, team_set};
 pub use self::layout::layout;
-pub use self::marks::{CallMarks, MarkTest};
+pub use self::marks::{CallMarks, FormerMark, MarkTest};
 pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{
     ApproverKind, ApproverList, Ask, DefaultAction, LanguageVersion, Scope, Window,

@@ -77,6 +77,8 @@ pub struct CallMarks {
     pub rule: u32,
     /// With its team, if the policy has one.
     pub name: String,
+    /// Only in a test: the names that the mark had before its policy moved to another team.
+    pub former_names: Vec<String>,
     pub expires_seconds: u32,
     /// Each in its normal form. Paths with `[*]` give one for each element.
     pub values: Vec<String>,
@@ -90,10 +92,19 @@ pub struct MarkTest {
     pub is_own: bool,
 }
 
+/// A mark that a policy also finds in the namespace that it had before a move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FormerMark {
+    pub name: String,
+    /// `None` is the central namespace.
+    pub namespace: Option<String>,
+}
+
 impl CallMarks {
     /// The texts whose keyed hashes are stored.
     pub fn hashed_texts(&self) -> impl Iterator<Item = String> {
-        self.values.iter().map(|value| format!("{}:{value}", self.name))
+        let names = core::iter::once(&self.name).chain(&self.former_names);
+        names.flat_map(|name| self.values.iter().map(move |value| format!("{name}:{value}")))
     }
 }
 
@@ -126,6 +137,7 @@ impl MarkPlan {
         all.is_continue().then(|| CallMarks {
             rule,
             name: name.clone(),
+            former_names: Vec::new(),
             expires_seconds: *expires_seconds,
             values,
         })

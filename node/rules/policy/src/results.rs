@@ -32,6 +32,8 @@ pub struct Inspection<'p> {
     guardrails: &'p [Guardrail],
     /// Selects the guardrails' rules.
     tool: Option<&'p str>,
+    /// Whether `plans` are those of a team's policy.
+    is_of_team: bool,
 }
 
 /// The result of filtering one message.
@@ -53,6 +55,7 @@ pub struct ResultCheck<'p> {
     pub rule: String,
     /// The rule's `on_deny`.
     pub message: Option<&'p str>,
+    pub is_of_guardrail: bool,
 }
 
 /// The decoded texts of a message that `results` rules search, as a JSON array. `None` if the
@@ -84,7 +87,7 @@ impl Policy {
     #[inline]
     pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
         let plans = [tool.and_then(|tool| self.plan(tool)), Some(&self.star)];
-        Inspection { plans, guardrails: &[], tool: None }
+        Inspection { plans, guardrails: &[], tool: None, is_of_team: false }
     }
 }
 
@@ -93,8 +96,19 @@ impl<'p> Inspection<'p> {
         self,
         guardrails: &'p [Guardrail],
         tool: Option<&'p str>,
+        is_of_team: bool,
     ) -> Self {
-        Self { guardrails, tool, ..self }
+        Self { guardrails, tool, is_of_team, ..self }
+    }
+
+    /// The rules whose result the guardrails' checks get, if that can differ from what the client
+    /// gets. A team's redaction must not hide anything from them.
+    pub fn before_team(self) -> Option<Self> {
+        let mut own = self.own_plans().flat_map(|plan| &plan.results);
+        let differs = self.is_of_team
+            && own.any(|rule| !rule.withholds)
+            && self.of_guardrails().any(Self::has_checks);
+        differs.then_some(Self { plans: [None, None], is_of_team: false, ..self })
     }
 
     /// Only the rules and labels of `*`.
@@ -144,11 +158,12 @@ impl<'p> Inspection<'p> {
     }
 
     /// The rules that name an external check. The gateway applies them to what [`Self::examine`]
-    /// would deliver.
+    /// would deliver, and those of guardrails to the result of [`Self::before_team`].
     pub fn checks(self) -> impl Iterator<Item = ResultCheck<'p>> {
         self.plans().flat_map(|plan| &plan.results).filter_map(move |rule| {
             let (check, message) = (rule.check()?, rule.on_deny.as_deref());
-            Some(ResultCheck { check, rule: self.name_of(rule), message })
+            let is_of_guardrail = self.guardrail_with(rule).is_some();
+            Some(ResultCheck { check, rule: self.name_of(rule), message, is_of_guardrail })
         })
     }
 
@@ -203,15 +218,15 @@ impl<'p> Inspection<'p> {
         }
     }
 
-    fn name_of(self, rule: &ResultRule) -> String {
-        let has_rule = |guardrail: &&Guardrail| {
+    fn guardrail_with(self, rule: &ResultRule) -> Option<&'p Guardrail> {
+        self.guardrails.iter().find(|guardrail| {
             let plans = guardrail.policy.inspection(self.tool).own_plans();
             plans.flat_map(|plan| &plan.results).any(|own| core::ptr::eq(own, rule))
-        };
-        match self.guardrails.iter().find(has_rule) {
-            Some(guardrail) => guardrail.rule_name(&rule.name),
-            None => rule.name.clone(),
-        }
+        })
+    }
+
+    fn name_of(self, rule: &ResultRule) -> String {
+        self.guardrail_with(rule).map_or_else(|| rule.name.clone(), |it| it.rule_name(&rule.name))
     }
 
     fn by_rules(self, json: Option<&Json>) -> FilterOutcome {

@@ -20,7 +20,7 @@ use crate::json::Value;
 use crate::known::SetDefinition;
 use crate::known::team_set;
 use crate::limits::LIMITS_PER_CALL;
-use crate::marks::CallMarks;
+use crate::marks::{CallMarks, FormerMark};
 use crate::methods::MethodDecision;
 use crate::model::ApproverList;
 use crate::results::Inspection;
@@ -55,8 +55,9 @@ pub struct PolicyStack {
 
 #[derive(Debug)]
 struct StackSurroundings {
-    team: Option<String>,
+    namespace: Option<String>,
     guardrails: Vec<Guardrail>,
+    former_marks: Vec<FormerMark>,
 }
 
 impl From<Arc<Policy>> for PolicyStack {
@@ -66,11 +67,22 @@ impl From<Arc<Policy>> for PolicyStack {
 }
 
 impl PolicyStack {
-    /// `team` is that of the grant's policy, whose sets are then the team's.
-    pub fn new(own: Arc<Policy>, team: Option<String>, guardrails: Vec<Guardrail>) -> Self {
-        let is_alone = team.is_none() && guardrails.is_empty();
-        let surroundings = (!is_alone).then(|| Arc::new(StackSurroundings { team, guardrails }));
-        Self { own, surroundings }
+    /// `namespace` is that of the team of the grant's policy, whose sets and marks are then the
+    /// team's.
+    pub fn new(own: Arc<Policy>, namespace: Option<String>, guardrails: Vec<Guardrail>) -> Self {
+        Self::after_moves(own, namespace, guardrails, Vec::new())
+    }
+
+    /// Like [`Self::new`], for a policy that still finds marks from before it has moved.
+    pub fn after_moves(
+        own: Arc<Policy>,
+        namespace: Option<String>,
+        guardrails: Vec<Guardrail>,
+        former_marks: Vec<FormerMark>,
+    ) -> Self {
+        let is_alone = namespace.is_none() && guardrails.is_empty() && former_marks.is_empty();
+        let surroundings = || Arc::new(StackSurroundings { namespace, guardrails, former_marks });
+        Self { own, surroundings: (!is_alone).then(surroundings) }
     }
 
     /// The same stack with another policy in one layer.
@@ -79,7 +91,8 @@ impl PolicyStack {
         let (mut own, mut guardrails) = (Arc::clone(&self.own), self.guardrails().to_vec());
         let at = usize::from(layer.0).checked_sub(1);
         *at.and_then(|at| guardrails.get_mut(at)).map_or(&mut own, |it| &mut it.policy) = policy;
-        Self::new(own, self.team().map(String::from), guardrails)
+        let namespace = self.namespace().map(String::from);
+        Self::after_moves(own, namespace, guardrails, self.former_marks().to_vec())
     }
 
     /// The grant's own policy.
@@ -87,8 +100,17 @@ impl PolicyStack {
         &self.own
     }
 
+    /// The team's name, with a number after a dot if a removed team had that name.
+    pub fn namespace(&self) -> Option<&str> {
+        self.surroundings.as_ref()?.namespace.as_deref()
+    }
+
     pub fn team(&self) -> Option<&str> {
-        self.surroundings.as_ref()?.team.as_deref()
+        self.namespace()?.split('.').next()
+    }
+
+    fn former_marks(&self) -> &[FormerMark] {
+        self.surroundings.as_ref().map_or(&[], |it| &it.former_marks)
     }
 
     pub fn guardrails(&self) -> &[Guardrail] {
@@ -144,21 +166,21 @@ impl PolicyStack {
         let Verdict::Allow(mut permit) = own else {
             return (own, StackLayer::OWN);
         };
-        if let Some(team) = self.team() {
-            for test in permit.deferred.iter_mut().filter_map(|rule| rule.values.as_mut()) {
-                test.move_to_team(team);
-            }
-            let tested = permit.deferred.iter_mut().filter_map(|rule| rule.marked.as_mut());
-            for marks in tested.map(|test| &mut test.marks).chain(&mut permit.marks) {
-                marks.name = team_set(team, &marks.name);
-            }
+        self.qualify_names(&mut permit);
+        // A server that ignores letter case would run the tool that the guardrail restricts.
+        if matches!(pin, Pin::Unlisted)
+            && let Some((layer, _)) = self.guardrail_layers().find(|(_, it)| it.respells(tool))
+        {
+            return (Verdict::Deny(Cause::Pin { changed: false }), layer);
         }
         // Whether a tool must be listed is for the grant's own policy to say.
         let pin = Pin::Free(pin.schema());
         for (layer, policy) in self.guardrail_layers() {
             match policy.decide_with(tool, arguments, pin, &inputs_for(policy, self, inputs)) {
                 Verdict::Allow(mut more) => {
-                    for marks in core::mem::take(&mut more.marks) {
+                    let earlier = permit.marks.len();
+                    for mut marks in core::mem::take(&mut more.marks) {
+                        leave_once(permit.marks.iter_mut().take(earlier), &mut marks);
                         if !permit.has_room_for(&marks) {
                             return (
                                 Verdict::Deny(Cause::Rule {
@@ -181,6 +203,27 @@ impl PolicyStack {
             permit.charges.iter_mut().rev().take(1).for_each(|last| last.amount = None);
         }
         (Verdict::Allow(permit), StackLayer::OWN)
+    }
+
+    /// Gives the sets and marks of the grant's own policy the names under which they are stored.
+    fn qualify_names(&self, permit: &mut Permit) {
+        let stored = |namespace: Option<&str>, name: &str| {
+            namespace.map_or_else(|| name.into(), |namespace| team_set(namespace, name))
+        };
+        for rule in &mut permit.deferred {
+            if let Some((test, team)) = rule.values.as_mut().zip(self.team()) {
+                test.move_to_team(team);
+            }
+            if let Some(marks) = rule.marked.as_mut().map(|test| &mut test.marks) {
+                let former = self.former_marks().iter().filter(|it| it.name == marks.name);
+                marks.former_names =
+                    former.map(|it| stored(it.namespace.as_deref(), &it.name)).collect();
+                marks.name = stored(self.namespace(), &marks.name);
+            }
+        }
+        for marks in &mut permit.marks {
+            marks.name = stored(self.namespace(), &marks.name);
+        }
     }
 
     /// See [`Policy::objections`]. The rows are the stack's.
@@ -241,7 +284,11 @@ impl PolicyStack {
     /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
     pub fn inspection<'a>(&'a self, tool: Option<&'a str>) -> Inspection<'a> {
-        self.own.inspection(tool).with_guardrails(self.guardrails(), tool)
+        self.own.inspection(tool).with_guardrails(
+            self.guardrails(),
+            tool,
+            self.namespace().is_some(),
+        )
     }
 
     /// See [`Policy::trusted_values`]. A guardrail has none.
@@ -361,6 +408,26 @@ impl PolicyStack {
     /// Whether the stacks have the same policies.
     pub fn is_same(&self, other: &Self) -> bool {
         self.policies().map(Policy::digest).eq(other.policies().map(Policy::digest))
+    }
+}
+
+/// A mark that several policies leave is left once, with the longer lifetime. Twice, it would make
+/// the call a duplicate of itself.
+fn leave_once<'m>(earlier: impl Iterator<Item = &'m mut CallMarks>, new: &mut CallMarks) {
+    for old in earlier {
+        if old.name != new.name {
+            continue;
+        }
+        let (shorter, longer) = if old.expires_seconds < new.expires_seconds {
+            (&mut old.values, &new.values)
+        } else {
+            (&mut new.values, &old.values)
+        };
+        for value in longer {
+            if let Some(at) = shorter.iter().position(|it| it == value) {
+                shorter.remove(at);
+            }
+        }
     }
 }
 

@@ -110,7 +110,7 @@ pub struct ChangeSet {
 /// The configuration and the files from which a change set was planned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanOrigin {
-    /// `State::configuration_digest` at planning time. The set is stale if that changes.
+    /// A digest of the objects that the plan was made for. The set is stale if they differ.
     pub basis: [u8; 32],
     /// Where the files came from, such as a git commit; may be empty.
     pub source: String,

@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +39,8 @@ pub enum ConsoleCommand {
     TicketPut(Ticket),
     /// Uses up a ticket, and optionally stores a new one in the same step.
     TicketUse(TokenHash, Option<Ticket>),
+    /// Like `Propose`, for a plan whose basis covers only these objects, each as `KIND/NAME`.
+    ProposePlan(String, ProposedChange, ChangeKind, Vec<String>),
 }
 
 impl ConsoleCommand {
@@ -48,6 +51,7 @@ impl ConsoleCommand {
             TicketHolder::Role(..) => CHANGE_SETS,
         };
         match self {
+            Self::ProposePlan(..) => super::RELEASE_1_2,
             Self::Propose(_, ProposedChange::Access(_), _) => super::RELEASE_1_1,
             Self::Propose(_, _, ChangeKind::Restricting(_)) => LOCKS,
             Self::Propose(_, ProposedChange::Set(_) | ProposedChange::Action(..), _) => CHANGE_SETS,

@@ -106,6 +106,13 @@ pub enum LockCommand {
         id: LockId,
         reason: String,
     },
+    /// Like `Add`, for the user with this name. A name that no user has gets one, who is then the
+    /// first to sign in under it.
+    AddForName {
+        actor: String,
+        terms: LockTerms,
+        user: String,
+    },
 }
 
 /// A rule of a policy's `auto_lock` that one call may set off.

@@ -1,6 +1,6 @@
 //! Commands for teams, guardrails and access requests.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::ids::{CallId, GrantId, PolicyDigest, ServerId};
 use super::locks::LockId;
 use super::tools::StaffRole;
+use super::{RELEASE_1_1, RELEASE_1_2};
 
 /// A change of teams or guardrails. Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +39,46 @@ pub enum TeamCommand {
         /// Encoded, so that decoding a command never recurses.
         command: Vec<u8>,
     },
+    /// Lets a guardrail apply in further places, and leaves the present ones as they are.
+    GuardrailAttach { actor: String, policy: String, scopes: BTreeSet<GuardrailScope> },
+    /// Ends the requested access of an SSO grant. Its user keeps their standing access.
+    AccessEnd { actor: String, grant: GrantId },
+    /// Replaces all namespaces and former marks with those of a backup.
+    NamespacesRestore {
+        actor: String,
+        /// By the team's name.
+        namespaces: BTreeMap<String, String>,
+        marks: BTreeMap<PolicyMark, FormerNamespaces>,
+    },
 }
+
+impl TeamCommand {
+    /// See [`super::Command::version`].
+    pub(super) const fn version(&self) -> u16 {
+        match self {
+            Self::Put { .. }
+            | Self::Remove { .. }
+            | Self::Move { .. }
+            | Self::GuardrailPut { .. }
+            | Self::SsoRulesPut { .. }
+            | Self::OnBehalf { .. } => RELEASE_1_1,
+            Self::GuardrailAttach { .. }
+            | Self::AccessEnd { .. }
+            | Self::NamespacesRestore { .. } => RELEASE_1_2,
+        }
+    }
+}
+
+/// A mark that a policy declares.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PolicyMark {
+    pub policy: String,
+    pub mark: String,
+}
+
+/// The namespaces that a policy had before it moved, each with the time in microseconds at which
+/// its marks from before the move have expired. `None` is the central namespace.
+pub type FormerNamespaces = BTreeMap<Option<String>, u64>;
 
 /// An object that can belong to a team. Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -80,7 +120,7 @@ impl core::fmt::Display for FurtherRole {
 /// highest byte: 0 for the grant's policy, and from 1 on the guardrails in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedStack {
-    /// The team of the grant's policy.
+    /// The namespace of the team of the grant's policy.
     pub team: Option<String>,
     /// Ordered by name.
     pub guardrails: Vec<PolicyDigest>,

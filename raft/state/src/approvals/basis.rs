@@ -1,20 +1,27 @@
-//! The basis of a plan: a digest of the configuration that it was made for.
-//!
-//! Grants are the only objects in it that grow with the users. So each has a digest of its own,
-//! which is kept current as its rows change.
+//! The basis of a plan or a pending change: the objects that it has read or would change. It is
+//! void once one of them differs.
 
+use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::actions::ObjectKind;
 
+use super::objects::{self, NamedObject, ObjectDigest};
+use super::trial::ChangeTrial;
 use crate::audit::entry::Entry;
+use crate::catalog::StateChange;
 use crate::catalog::kinds::{all_in_order, rules_of};
 use crate::codec::encode;
-use crate::command::{GrantId, RELEASE_1_2, ServerId};
-use crate::rows::{Row, SenderRow};
-use crate::{Grant, State};
+use crate::command::{ChangeKind, Command, ConsoleCommand, ProposedChange};
+use crate::rows::Row;
+use crate::rows::console::{ChangeRequest, RequestBasis};
+use crate::{ApprovalStatus, Grant, State};
+
+/// A void request names at most this many of the objects that have changed.
+const CHANGED_MAX: usize = 10;
 
 /// The order in which pending plans of earlier releases were hashed.
 const DIGEST_ORDER: &[ObjectKind] = &[
@@ -34,108 +41,155 @@ const DIGEST_ORDER: &[ObjectKind] = &[
     ObjectKind::TwoPerson,
 ];
 
-/// Ends a basis that was made from the grants' own digests. A plan can stay pending through an
-/// upgrade, so both forms occur.
-const FORM_MARKER: [u8; 6] = *b"basis2";
-
 impl State {
-    /// A digest of all that configuration files can describe. It does not change with calls,
-    /// sign-ins or new tokens.
+    /// The basis of plans before cluster version 29: a digest of all that configuration files can
+    /// describe. It does not change with calls, sign-ins or new tokens.
     #[must_use]
     pub fn configuration_digest(&self) -> [u8; 32] {
-        if self.version() < RELEASE_1_2 {
-            return self.former_basis();
-        }
-        let grants = self.teams.grants_digest;
-        let grants = grants.unwrap_or_else(|| combined(self.grant_indexes.digests.values()));
-        let others = self.hash_kinds(&[ObjectKind::Grant, ObjectKind::Endpoint]);
-        let mut basis: [u8; 32] = others.chain_update(grants).finalize().into();
-        if let Some(end) = basis.last_chunk_mut() {
-            *end = FORM_MARKER;
-        }
-        basis
+        let digests = all_in_order(DIGEST_ORDER).filter_map(|kind| rules_of(kind).digest);
+        let parts = digests.flat_map(|digest| digest(self));
+        parts.fold(Sha256::new(), Sha256::chain_update).finalize().into()
     }
 
-    /// Whether a plan was made for the present configuration, or for a team's part of it.
-    pub(super) fn has_basis(&self, team: Option<&str>, basis: &[u8; 32]) -> bool {
-        let is_former = self.version() < RELEASE_1_2 || !basis.ends_with(&FORM_MARKER);
-        *basis
-            == match team {
-                None if is_former => self.former_basis(),
-                Some(team) if is_former => self.team_view(team).former_basis(),
-                None => self.configuration_digest(),
-                Some(team) => self.team_objects(team).configuration_digest(),
-            }
+    /// The basis of a plan that depends on these objects, each as `KIND/NAME`.
+    #[must_use]
+    pub fn basis_of_plan(&self, read: &[String]) -> [u8; 32] {
+        let parts = read.iter().map(|key| encode(&(key, self.digest_by_key(key))));
+        parts.fold(Sha256::new(), Sha256::chain_update).finalize().into()
     }
 
-    /// The form before [`RELEASE_1_2`], which reads every grant.
-    fn former_basis(&self) -> [u8; 32] {
-        self.hash_kinds(&[]).finalize().into()
+    fn digest_by_key(&self, key: &str) -> Option<ObjectDigest> {
+        self.digest_of(&NamedObject::of_key(key)?)
     }
 
-    fn hash_kinds(&self, except: &[ObjectKind]) -> Sha256 {
-        let kinds = all_in_order(DIGEST_ORDER).filter(|kind| !except.contains(kind));
-        let digests = kinds.filter_map(|kind| rules_of(kind).digest);
-        digests.flat_map(|digest| digest(self)).fold(Sha256::new(), Sha256::chain_update)
-    }
-
-    pub(crate) fn digest_of_grants_on<'a>(
+    /// Whether a plan was made for the present state. Without `read`, all of the configuration
+    /// counts, or all of the team's.
+    pub(super) fn is_plan_current(
         &self,
-        servers: impl Iterator<Item = &'a ServerId>,
-    ) -> [u8; 32] {
-        let grants = servers.flat_map(|server| {
-            let all = (*server, GrantId([0; 12]))..=(*server, GrantId([u8::MAX; 12]));
-            self.grant_indexes.digests.range(all)
-        });
-        combined(grants.map(|(_, digest)| digest))
+        change: &ProposedChange,
+        team: Option<&str>,
+        read: Option<&[String]>,
+    ) -> bool {
+        let plan = if let ProposedChange::Set(set) = change { set.plan.as_ref() } else { None };
+        plan.is_none_or(|plan| {
+            plan.basis
+                == match (read, team) {
+                    (Some(read), _) => self.basis_of_plan(read),
+                    (None, Some(team)) => self.team_view(team).configuration_digest(),
+                    (None, None) => self.configuration_digest(),
+                }
+        })
     }
 
-    /// Follows the rows that the entry has changed so far.
-    pub(crate) fn update_basis(&mut self, entry: &Entry) {
-        let mut changed = Vec::new();
-        for row in &entry.dirty {
-            if let Row::Grant(id) | Row::Parts(id) | Row::Sender(SenderRow::Binding(id)) = row {
-                changed.extend(self.ids_under(*id));
-                changed.extend(self.parent_of(id).into_iter().flat_map(|it| self.ids_under(it.id)));
+    /// The objects that these commands read or would change.
+    #[must_use]
+    pub fn objects_behind(
+        &self,
+        commands: &[Command],
+        team: Option<&str>,
+    ) -> BTreeSet<NamedObject> {
+        let mut objects = ChangeTrial::new(self, team).apply(commands).changed;
+        // Requests that add values to one set do not cross. The others come from users' activity.
+        objects.retain(|object| {
+            let grant =
+                (object.kind == ObjectKind::Grant).then(|| self.grant_by_label(&object.name));
+            !matches!(object.kind, ObjectKind::Set | ObjectKind::Mark)
+                && !grant.flatten().is_some_and(Grant::is_of_sign_ins)
+        });
+        objects.extend(commands.iter().flat_map(|it| self.objects_read_by(StateChange::of(it))));
+        objects
+    }
+
+    /// `None` for a request that no object of the configuration can outdate.
+    pub(super) fn basis_of(
+        &self,
+        change: &ProposedChange,
+        team: Option<&str>,
+        read: impl IntoIterator<Item = String>,
+    ) -> Option<RequestBasis> {
+        let commands = match change {
+            ProposedChange::Set(set) => set.commands().ok()?,
+            ProposedChange::Policy(_) => {
+                let proposal =
+                    ConsoleCommand::Propose(String::new(), change.clone(), ChangeKind::Change);
+                Vec::from([proposal.into()])
+            }
+            ProposedChange::Setting(..)
+            | ProposedChange::Action(..)
+            | ProposedChange::Access(_) => {
+                return None;
+            }
+        };
+        let keys = self.objects_behind(&commands, team).into_iter().map(|object| object.key());
+        let objects = keys.chain(read).map(|key| {
+            let digest = self.digest_by_key(&key);
+            (key, digest)
+        });
+        Some(RequestBasis { objects: objects.collect(), changed: Vec::new() })
+    }
+
+    /// Voids a pending request unless it would still do what it would have done when it was
+    /// proposed. Returns whether it is void.
+    pub(super) fn void_if_outdated(&mut self, entry: &mut Entry, request: &ChangeRequest) -> bool {
+        let Some(old) = &request.basis else {
+            return false;
+        };
+        let new = self.basis_of(&request.change, request.team_name(), old.objects.keys().cloned());
+        let new = new.unwrap_or_default().objects;
+        let differing =
+            new.into_iter().filter(|(key, digest)| old.objects.get(key) != Some(digest));
+        self.void_because_of(entry, &request.id, differing.map(|(key, _)| key).collect())
+    }
+
+    /// Whether a command could void a pending change, and so needs the state from before it.
+    pub(crate) fn has_pending_basis(&self) -> bool {
+        self.change_requests().any(|it| it.status == ApprovalStatus::Waiting && it.basis.is_some())
+    }
+
+    /// Voids the pending changes whose objects a command has changed, so that approvers see that
+    /// at once, and undoing the command revives none.
+    pub(crate) fn void_changes_crossed_since(&mut self, entry: &mut Entry, before: &Self) {
+        let mut changed = objects::changed(before, self, &entry.dirty);
+        let lists = changed.iter().filter(|object| object.kind == ObjectKind::Guardrails);
+        let lists = lists.filter_map(|object| object.name.split(' ').next());
+        changed
+            .extend(Vec::from_iter(lists.map(|it| NamedObject::new(ObjectKind::Guardrails, it))));
+        let keys = Vec::from_iter(changed.iter().map(NamedObject::key));
+        let waiting = self.change_requests().filter(|it| it.status == ApprovalStatus::Waiting);
+        let crossed = waiting.filter_map(|request| {
+            let stored = &request.basis.as_ref()?.objects;
+            let differs = |key: &&String| {
+                stored.get(*key).is_some_and(|digest| *digest != self.digest_by_key(key))
+            };
+            Some((request.id.clone(), keys.iter().filter(differs).cloned().collect()))
+        });
+        for (id, keys) in Vec::from_iter(crossed) {
+            self.void_because_of(entry, &id, keys);
+        }
+    }
+
+    /// Does nothing, and returns false, if no object has changed.
+    fn void_because_of(&mut self, entry: &mut Entry, id: &str, mut changed: Vec<String>) -> bool {
+        if changed.is_empty() {
+            return false;
+        }
+        changed.truncate(CHANGED_MAX);
+        self.void_changes_where(entry, |request| request.id == id);
+        if let Some(basis) = self.console.changes.get_mut(id).and_then(|it| it.basis.as_mut()) {
+            basis.changed = changed;
+        }
+        true
+    }
+
+    /// Gives each request that was pending before cluster version 29 a basis.
+    pub(crate) fn migrate_pending_changes(&mut self, entry: &mut Entry) {
+        let waiting = self.change_requests().filter(|it| it.status == ApprovalStatus::Waiting);
+        for mut request in Vec::from_iter(waiting.cloned()) {
+            // A plan that is stale already keeps its former basis, which its approval checks.
+            if self.is_plan_current(&request.change, request.team_name(), None) {
+                request.basis = self.basis_of(&request.change, request.team_name(), []);
+                entry.touch(Row::Console(self.console.insert_change(request)));
             }
         }
-        changed.sort_unstable();
-        changed.dedup();
-        self.update_basis_of(changed);
     }
-
-    pub(crate) fn update_basis_of(&mut self, grants: impl IntoIterator<Item = GrantId>) {
-        for id in grants {
-            let row = self.grant(&id).and_then(|grant| self.basis_of(grant));
-            self.grant_indexes.digests.extend(row);
-        }
-    }
-
-    /// Runs after all rows are loaded.
-    pub(crate) fn build_basis(&mut self) {
-        self.grant_indexes.digests =
-            self.grants().filter_map(|grant| self.basis_of(grant)).collect();
-    }
-
-    fn basis_of(&self, grant: &Grant) -> Option<((ServerId, GrantId), [u8; 32])> {
-        if grant.revoked_at.is_some() || grant.is_of_sign_ins() {
-            return None;
-        }
-        // A part has its grant's binding, because a team's basis has only the parts.
-        let holder = self.token_holder(grant);
-        // A team sees a grant without a server of its own only while it has all the parts.
-        let is_only_parts = holder.server == ServerId::ALL && holder.has_token();
-        let parts = is_only_parts.then(|| self.parts_of(holder).count());
-        let prefix = self.parts.rows.get(&holder.id).and_then(|row| row.prefix_of(grant.id));
-        let expires = grant.expires.map(|time| time.0);
-        let own = (grant.id, &grant.label, grant.server, &grant.owner, &grant.policy, expires);
-        let digest = Sha256::digest(encode(&(own, prefix, parts, self.binding(&holder.id))));
-        Some(((grant.server, grant.id), digest.into()))
-    }
-}
-
-fn combined<'a>(digests: impl Iterator<Item = &'a [u8; 32]>) -> [u8; 32] {
-    let mut hash = Sha256::new();
-    digests.for_each(|digest| hash.update(digest));
-    hash.finalize().into()
 }

@@ -41,13 +41,8 @@ impl State {
         change.rules().approval(self) != ApprovalClass::Routine
     }
 
-    /// The set's commands, if it is within its limits and fits the current configuration.
-    pub(crate) fn checked_commands(
-        &mut self,
-        entry: &Entry,
-        set: &ChangeSet,
-        team: Option<&str>,
-    ) -> Result<Vec<Command>, CommandResult> {
+    /// The set's commands, if it is within its limits.
+    pub(crate) fn checked_commands(&self, set: &ChangeSet) -> Result<Vec<Command>, CommandResult> {
         within("actor", set.actor.len(), limits::NAME_BYTES)?;
         within("title", set.title.len(), limits::TITLE_BYTES)?;
         within("changes", set.commands.len(), limits::SET_COMMANDS)?;
@@ -55,11 +50,6 @@ impl State {
         within("bytes of changes", bytes, limits::SET_BYTES)?;
         if let Some(plan) = &set.plan {
             within("source", plan.source.len(), limits::REASON_BYTES)?;
-            // The entry's earlier commands can make the plan stale.
-            self.update_basis(entry);
-            if !self.has_basis(team, &plan.basis) {
-                return Err(CommandResult::Stale);
-            }
         }
         // A command that an older member cannot decode has the same result on every member.
         let fits = |one: &Command| one.version() <= self.version() && self.fits_in_a_set(one);
@@ -75,7 +65,7 @@ impl State {
         team: Option<&str>,
         waited_us: u64,
     ) -> CommandStepResult {
-        let commands = self.checked_commands(entry, set, team)?;
+        let commands = self.checked_commands(set)?;
         let objects = commands.iter().filter_map(|command| self.managed_key(command)).collect();
         // A single command changes nothing unless it succeeds.
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));

@@ -15,7 +15,8 @@ use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::Command;
 use crate::command::{
-    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RoleAssignment, TwoPersonMode,
+    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RELEASE_1_2, RoleAssignment,
+    TwoPersonMode,
 };
 use crate::dispatch::console::ConsoleTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
@@ -128,13 +129,18 @@ impl State {
         id: String,
         (change, team): (ProposedChange, Option<TeamOrigin>),
         kind: ChangeKind,
+        read: Option<&[String]>,
     ) -> CommandStepResult {
         let team_name = team.as_ref().map(|origin| &*origin.team);
+        within("objects", read.map_or(0, <[_]>::len), limits::PLAN_OBJECTS)?;
+        if !self.is_plan_current(&change, team_name, read) {
+            return Err(CommandResult::Stale);
+        }
         match &change {
             ProposedChange::Access(request) => self.check_access_request(request)?,
             ProposedChange::Policy(put) => active::check(put)?,
             ProposedChange::Setting(..) => self.check_enough_approvers(&change)?,
-            ProposedChange::Set(set) => drop(self.checked_commands(entry, set, team_name)?),
+            ProposedChange::Set(set) => drop(self.checked_commands(set)?),
             ProposedChange::Action(actor, action) => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
                 within("action", action.len(), limits::TITLE_BYTES)?;
@@ -157,8 +163,11 @@ impl State {
                 self.make_room_for_change(entry, ChangeQueue::of(&change, team_name))?;
             }
         }
+        let read = read.into_iter().flatten().cloned();
+        let has_basis = self.version() >= RELEASE_1_2;
         let request = ChangeRequest {
             id,
+            basis: has_basis.then(|| self.basis_of(&change, team_name, read)).flatten(),
             change,
             asked: entry.t,
             until: Micros(entry.t.0.saturating_add(limits::WEEK_US)),
@@ -262,10 +271,18 @@ impl State {
             }
             Some(origin) => {
                 self.is_approver(user)
-                    || self.has_permission(user, Some(&origin.team), Permission::Approve)
+                    || (self.has_permission(user, Some(&origin.team), Permission::Approve)
+                        && !self.is_beyond_team(request))
             }
             None => self.is_approver(user),
         }
+    }
+
+    /// Whether the team's own administrators could not make this change, and so its approvers
+    /// cannot approve it. Its author is then a central administrator who acts for the team.
+    fn is_beyond_team(&self, request: &ChangeRequest) -> bool {
+        let team = request.team_name().filter(|_| self.version() >= RELEASE_1_2);
+        team.is_some_and(|team| self.check_team_change(team, &request.change) == Ok(true))
     }
 
     /// How many approvers a request needs.
@@ -319,7 +336,8 @@ impl State {
         if self.is_suspended(user) || (ruling.approves() && is_author_suspended) {
             Err(ApprovalFailure::Suspended)
         } else if !self.may_review_change(user, request) && !is_withdrawn {
-            Err(if request.team.as_ref().is_some_and(|origin| origin.needs_central) {
+            let needs_central = request.team.as_ref().is_some_and(|origin| origin.needs_central);
+            Err(if needs_central || self.is_beyond_team(request) {
                 ApprovalFailure::NotCentral
             } else if !self.role_servers(user).is_empty() {
                 ApprovalFailure::Limited
@@ -345,6 +363,9 @@ impl State {
         user: &str,
         request: &mut ChangeRequest,
     ) -> Result<AdminAction, CommandResult> {
+        if self.void_if_outdated(entry, request) {
+            return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
+        }
         let earlier = request
             .approvers()
             .filter(|one| self.may_review_change(one, request) && !self.is_suspended(one));
@@ -357,6 +378,12 @@ impl State {
         let waited_us = entry.t.0.saturating_sub(request.asked.0);
         let made = match request.change.clone() {
             ProposedChange::Access(access) => self.give_access(entry, user, *access),
+            change
+                if request.basis.is_none()
+                    && !self.is_plan_current(&change, request.team_name(), None) =>
+            {
+                Err(CommandResult::Stale)
+            }
             change @ (ProposedChange::Policy(_)
             | ProposedChange::Setting(..)
             | ProposedChange::Set(_)
@@ -549,7 +576,11 @@ impl State {
         });
     }
 
-    fn void_changes_where(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
+    pub(super) fn void_changes_where(
+        &mut self,
+        entry: &mut Entry,
+        ends: impl Fn(&ChangeRequest) -> bool,
+    ) {
         self.void_stored_changes(entry, |request| {
             request.status == ApprovalStatus::Waiting && ends(request)
         });
@@ -597,17 +628,17 @@ impl<'a> ChangeQueue<'a> {
 }
 
 impl ChangeRequest {
-    fn team_name(&self) -> Option<&str> {
-        self.team.as_ref().map(|origin| &*origin.team)
-    }
-
     /// Drops the commands of a decided change set, which may be large and may hold encrypted
     /// credentials.
     fn drop_decided_commands(&mut self) {
-        if self.status != ApprovalStatus::Waiting
-            && let ProposedChange::Set(set) = &mut self.change
-        {
+        if self.status == ApprovalStatus::Waiting {
+            return;
+        }
+        if let ProposedChange::Set(set) = &mut self.change {
             set.commands = Vec::new();
+        }
+        if let Some(basis) = &mut self.basis {
+            basis.objects.clear();
         }
     }
 }

@@ -92,7 +92,10 @@ impl State {
                 Row::Team(row) => match &**row {
                     TeamRow::Guardrails(_) => return None,
                     TeamRow::Object(object) => object.clone(),
-                    TeamRow::Team(_) | TeamRow::Roles(_) => continue,
+                    TeamRow::Team(_)
+                    | TeamRow::Roles(_)
+                    | TeamRow::Namespace(_)
+                    | TeamRow::FormerMarks(_) => continue,
                 },
                 _ => continue,
             });

@@ -4,11 +4,15 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use tollbook_audit::actions::AdminAction;
+
+use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
+use crate::audit::text;
 use crate::command::{GrantId, RELEASE_1_1, RELEASE_1_2};
 use crate::effects::Bound;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
-use crate::{State, limits};
+use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The largest part of a request that needs no more room than a credential.
 const SMALL_PART_BYTES: usize = limits::SEALED_BYTES - limits::SEAL_OVERHEAD_BYTES;
@@ -70,9 +74,31 @@ impl State {
             for (_, id) in void.into_iter().rev().skip(limits::WAITING_PER_GRANT) {
                 self.request_remove(entry, id);
             }
-            let displaced = displaced.iter().filter_map(|id| self.request(id)).cloned().collect();
+            let displaced =
+                Vec::from_iter(displaced.iter().filter_map(|id| self.request(id)).cloned());
+            for old in displaced.iter().filter(|_| self.version() >= RELEASE_1_2) {
+                self.record_displacement(entry, old, &request.id);
+            }
             self.void(entry, displaced);
         }
         self.request_put(entry, request);
+    }
+
+    /// An approver may know of the request, and an auditor must see why it had no decision.
+    fn record_displacement(&self, entry: &mut Entry, old: &ApprovalRequest, new: &str) {
+        let side = |status: &str| {
+            let grant = text::grant(&old.grant);
+            let call = text::call(&old.call);
+            Vec::from([("status", String::from(status)), ("grant", grant), ("call", call)])
+        };
+        let mut fields = (side("pending"), side("void"));
+        fields.1.push(("displaced_by", new.into()));
+        let event = AdminEvent {
+            actor: GATEWAY_ACTOR,
+            action: AdminAction::ApprovalDisplace,
+            target: &old.id,
+            name: &old.tool,
+        };
+        self.described_record(entry, event, &fields);
     }
 }

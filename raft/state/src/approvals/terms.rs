@@ -85,7 +85,7 @@ impl State {
         let mut hash = Sha256::new_with_prefix(encode(&target));
         // The request's rules are numbered by these policies, and its values are for their sets.
         let stack = self.stack_of(grant);
-        hash.update(stack.team.unwrap_or_default());
+        hash.update(stack.namespace.unwrap_or_default());
         for guardrail in stack.guardrails {
             hash.update(encode(&(&guardrail.name, guardrail.digest)));
         }

@@ -11,7 +11,9 @@ use crate::State;
 use crate::audit::text;
 use crate::catalog::rules::ApprovalClass;
 use crate::catalog::{ApprovalChange, StateChange};
-use crate::command::{ChangeKind, Command, GrantId, ProposedChange, TwoPersonMode, USER_IDS};
+use crate::command::{
+    ChangeKind, Command, GrantId, ProposedChange, RELEASE_1_2, TwoPersonMode, USER_IDS,
+};
 use crate::rows::Grant;
 
 /// The prefix of the actor name of a node's `admin.token` in the mode `everything`. Such an actor
@@ -92,6 +94,11 @@ impl State {
                     && self.needs_two_person_approval(&put.name, kind)
             }
             ProposedChange::Setting(_, setting) => *setting < self.two_person(),
+            ProposedChange::Set(_)
+                if kind == ChangeKind::Proposal && self.version() >= RELEASE_1_2 =>
+            {
+                true
+            }
             ProposedChange::Set(set) => set
                 .commands()
                 .map_or(true, |commands| commands.iter().any(|one| self.needs_approval(one))),

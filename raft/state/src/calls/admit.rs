@@ -505,7 +505,7 @@ impl State {
             shadow,
             sender: parts.sender.as_ref().map(|it| it.recorded(checks.as_deref())),
             context: audit::record::RecordedContext {
-                policy_team: stack.team,
+                policy_team: stack.namespace,
                 guardrails: &guardrails,
                 shadow_of: shadowed.filter(|(layer, _)| *layer > 0).map(|(_, it)| &*it.name),
                 ..self.recorded_context(
@@ -588,7 +588,7 @@ fn is_evaluated_under(active: &StoredStack<'_>, applied: Option<&AppliedStack>) 
         applied.map_or((None, &[][..]), |it| (it.team.as_deref(), &*it.guardrails));
     // Without a policy the call is denied anyway.
     active.own.is_none()
-        || (active.team == team && active.guardrails.iter().map(|it| &it.digest).eq(digests))
+        || (active.namespace == team && active.guardrails.iter().map(|it| &it.digest).eq(digests))
 }
 
 /// Each commitment's path, and its hex digits, all of which are stored in `digits`.

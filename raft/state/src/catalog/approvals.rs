@@ -1,5 +1,6 @@
 //! Proposals, decisions on requests, one-time links and the two-person setting.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use tollbook_audit::actions::ObjectKind;
@@ -23,6 +24,8 @@ pub enum ApprovalChange<'a> {
         id: &'a str,
         change: &'a ProposedChange,
         kind: ChangeKind,
+        /// The objects that a plan's basis covers; `None` for the whole configuration.
+        read: Option<&'a [String]>,
     },
     /// Approves or rejects a request, and perhaps remembers the values of its call.
     Decide {

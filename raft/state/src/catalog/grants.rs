@@ -34,6 +34,7 @@ pub enum GrantChange<'a> {
         prefix: &'a str,
     },
     RemoveServer(GrantId, ServerId),
+    EndRequested(GrantId),
 }
 
 impl<'a> ChangeRules<'a> for GrantChange<'a> {
@@ -51,6 +52,8 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
                 WaitsFrom(Everything)
             }
             Self::Revoke { .. } | Self::RemoveServer(..) => Immediate,
+            // The user is left with the access that the approved SSO rules give them.
+            Self::EndRequested(_) => Immediate,
         }
     }
 
@@ -59,11 +62,14 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
             Self::Put(put, None) => check_put(team, put),
             // An option can name an issuer, and issuers are central.
             Self::Put(_, Some(_)) => Err(TeamFault::Central),
-            Self::Revoke { grant, .. } => allowed_if(team.has_part_of(&grant)),
+            Self::Revoke { grant, .. } | Self::EndRequested(grant) => {
+                allowed_if(team.has_part_of(&grant))
+            }
             Self::Rotate(rotate) => team.whole_grant(&rotate.grant),
             Self::Bind(grant, _) => team.whole_grant(&grant),
-            Self::AddServer { grant, part, .. } => {
+            Self::AddServer { grant, owner, part, .. } => {
                 team.server(part.server)?;
+                owner.into_iter().for_each(|owner| team.gives_access_to(owner));
                 part.policy.iter().try_for_each(|name| team.policy(name))?;
                 team.whole_grant(&grant)
             }
@@ -91,7 +97,7 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
                 voids_approvals: false,
                 managed: Some(ManagedName::Grant(grant)),
             },
-            Self::Revoke { .. } | Self::Rotate(_) => {
+            Self::Revoke { .. } | Self::Rotate(_) | Self::EndRequested(_) => {
                 Consequences { user: None, gives: None, voids_approvals: false, managed: None }
             }
         }
@@ -138,6 +144,7 @@ fn check_put(team: &mut TeamCheck<'_>, put: &GrantPut) -> TeamCheckResult {
         }
         // Each grant without an owner counts alone against a guardrail's limits.
         team.needs_central |= put.owner.is_none();
+        put.owner.iter().for_each(|owner| team.gives_access_to(owner));
         team.new_grants.insert(put.grant, put.owner.is_some());
         return Ok(());
     };

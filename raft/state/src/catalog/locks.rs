@@ -12,7 +12,7 @@ use crate::teams::check::{TeamCheck, TeamCheckResult};
 impl<'a> ChangeRules<'a> for &'a LockCommand {
     fn approval(&self, state: &State) -> ApprovalClass {
         match self {
-            LockCommand::Add { .. } => Immediate,
+            LockCommand::Add { .. } | LockCommand::AddForName { .. } => Immediate,
             LockCommand::SetEnd { id, until, .. } => {
                 let old = state.lock(*id).and_then(|lock| lock.terms.until);
                 let ends_sooner = until.is_some_and(|new| old.is_none_or(|old| new < old));
@@ -25,14 +25,12 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
 
     fn team_scope(&self, team: &mut TeamCheck<'_>) -> TeamCheckResult {
         match self {
-            LockCommand::Add { actor, terms } => {
+            LockCommand::Add { actor, terms } | LockCommand::AddForName { actor, terms, .. } => {
                 team.claim(actor, TeamObject::Lock(terms.id));
                 let is_own = terms.target.server.is_some_and(|id| team.server(id).is_ok());
                 is_own.then_some(()).ok_or(TeamFault::LockServer)
             }
-            LockCommand::SetEnd { id, .. } | LockCommand::Remove { id, .. } => {
-                team.own(&TeamObject::Lock(*id))
-            }
+            LockCommand::SetEnd { id, .. } | LockCommand::Remove { id, .. } => team.lock(*id),
             LockCommand::BreakGlass { .. } => Err(TeamFault::Central),
         }
     }
@@ -40,6 +38,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
     fn consequences(&self) -> Consequences<'a> {
         match self {
             LockCommand::Add { .. }
+            | LockCommand::AddForName { .. }
             | LockCommand::SetEnd { .. }
             | LockCommand::Remove { .. }
             | LockCommand::BreakGlass { .. } => {

@@ -87,8 +87,8 @@ pub(crate) enum ManagedName<'a> {
 
 /// The meaning of one kind of object.
 pub(crate) struct KindRules {
-    /// What the kind adds to [`State::configuration_digest`], which makes a plan stale when the
-    /// objects change. Without objects, a new kind must add nothing.
+    /// What the kind adds to [`State::configuration_digest`], the basis of plans before cluster
+    /// version 29. A new kind adds nothing.
     pub(crate) digest: Option<fn(&State) -> DigestParts>,
     pub(crate) baseline: BaselinePart,
     /// Whether the object with this [`ManagedName`] exists. `None` if no such object can be

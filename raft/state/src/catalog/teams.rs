@@ -18,10 +18,24 @@ use crate::teams::check::{TeamCheck, TeamCheckResult};
 
 #[derive(Clone, Copy, Debug)]
 pub enum TeamChange<'a> {
-    Put { name: &'a str, description: &'a str },
+    Put {
+        name: &'a str,
+        description: &'a str,
+    },
     Remove(&'a str),
-    Move { objects: &'a [TeamObject], to: Option<&'a str> },
-    Guardrail { policy: &'a str, scopes: &'a BTreeSet<GuardrailScope> },
+    Move {
+        objects: &'a [TeamObject],
+        to: Option<&'a str>,
+    },
+    /// Replaces the places where the policy applies.
+    Guardrail {
+        policy: &'a str,
+        scopes: &'a BTreeSet<GuardrailScope>,
+    },
+    Attach {
+        policy: &'a str,
+        scopes: &'a BTreeSet<GuardrailScope>,
+    },
 }
 
 impl<'a> ChangeRules<'a> for TeamChange<'a> {
@@ -33,14 +47,17 @@ impl<'a> ChangeRules<'a> for TeamChange<'a> {
             Self::Guardrail { policy, scopes } => {
                 WaitsFrom(if state.detaches(policy, scopes) { Loosens } else { Always })
             }
+            Self::Attach { .. } => WaitsFrom(Always),
         }
     }
 
     fn team_scope(&self, _: &mut TeamCheck<'_>) -> TeamCheckResult {
         match *self {
-            Self::Put { .. } | Self::Remove(_) | Self::Move { .. } | Self::Guardrail { .. } => {
-                Err(TeamFault::Central)
-            }
+            Self::Put { .. }
+            | Self::Remove(_)
+            | Self::Move { .. }
+            | Self::Guardrail { .. }
+            | Self::Attach { .. } => Err(TeamFault::Central),
         }
     }
 
@@ -52,7 +69,7 @@ impl<'a> ChangeRules<'a> for TeamChange<'a> {
                 voids_approvals: false,
                 managed: Some(ManagedName::Named(ObjectKind::Team, name)),
             },
-            Self::Guardrail { policy, .. } => Consequences {
+            Self::Guardrail { policy, .. } | Self::Attach { policy, .. } => Consequences {
                 user: None,
                 gives: None,
                 voids_approvals: false,

@@ -165,7 +165,11 @@ impl<'a> StateChange<'a> {
     fn of_console(command: &'a ConsoleCommand) -> Self {
         match command {
             ConsoleCommand::Propose(id, change, kind) => {
-                Self::Approval(ApprovalChange::Propose { id, change, kind: *kind })
+                Self::Approval(ApprovalChange::Propose { id, change, kind: *kind, read: None })
+            }
+            ConsoleCommand::ProposePlan(id, change, kind, read) => {
+                let read = Some(&**read);
+                Self::Approval(ApprovalChange::Propose { id, change, kind: *kind, read })
             }
             ConsoleCommand::Decide { request, .. } => {
                 Self::Approval(ApprovalChange::Decide { request, remembered: &[] })
@@ -300,6 +304,11 @@ impl<'a> StateChange<'a> {
             TeamCommand::GuardrailPut { policy, scopes, .. } => {
                 Self::Team(TeamChange::Guardrail { policy, scopes })
             }
+            TeamCommand::GuardrailAttach { policy, scopes, .. } => {
+                Self::Team(TeamChange::Attach { policy, scopes })
+            }
+            TeamCommand::AccessEnd { grant, .. } => Self::Grant(GrantChange::EndRequested(*grant)),
+            TeamCommand::NamespacesRestore { .. } => RESTORE,
             TeamCommand::SsoRulesPut { team, rules, .. } => {
                 Self::Sso(SsoChange::TeamRules { team, rules })
             }

@@ -164,6 +164,7 @@ impl State {
         }
         if reaches(RELEASE_1_2) {
             self.migrate_managed(entry);
+            self.migrate_pending_changes(entry);
         }
         let revision = u64::from(version);
         let change = AdminChange {

@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use crate::command::{GrantId, ServerId};
 use crate::index::{GroupIndex, NameIndex};
-use crate::table::{InlineTable, KeyTable, StateTable};
+use crate::table::{KeyTable, StateTable};
 use crate::{CommandResult, Grant, State, UserKey};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,8 +16,6 @@ pub(crate) struct GrantIndexes {
     /// Only the grants that are not revoked.
     pub(crate) by_policy: GroupIndex<String, GrantId>,
     revoked_by_label: NameIndex<GrantId>,
-    /// Each grant's part in the basis of plans, which `approvals/basis.rs` keeps current.
-    pub(crate) digests: InlineTable<(ServerId, GrantId), [u8; 32]>,
 }
 
 /// The refusal to remove an object that these grants use, if there are any.
@@ -70,7 +68,6 @@ impl State {
     pub(crate) fn remove_grant(&mut self, id: GrantId) -> Option<Grant> {
         let old = self.grants.remove(&id)?;
         self.index_grant(&old, false);
-        self.grant_indexes.digests.remove(&(old.server, id));
         Some(old)
     }
 

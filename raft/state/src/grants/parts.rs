@@ -40,10 +40,6 @@ pub(crate) struct GrantParts {
 }
 
 impl GrantParts {
-    pub(crate) fn prefix_of(&self, part: GrantId) -> Option<&str> {
-        self.parts.iter().find(|(_, id)| *id == part).map(|(prefix, _)| &**prefix)
-    }
-
     /// The row with only some of its parts.
     pub(crate) fn only(&self, is_kept: impl Fn(&GrantId) -> bool) -> Self {
         let parts = self.parts.iter().filter(|(_, part)| is_kept(part));
@@ -465,10 +461,8 @@ impl State {
 
     /// Removes a deleted grant from the parts tables.
     pub(crate) fn forget_parts(&mut self, entry: &mut Entry, id: GrantId) {
-        if let Some(row) = self.parts.remove(&id) {
+        if self.parts.remove(&id).is_some() {
             entry.touch(Row::Parts(id));
-            // Its expired parts may be deleted only later, and now have no prefix or binding.
-            self.update_basis_of(row.parts.into_iter().map(|(_, part)| part));
         }
         let parent = self.parts.parent_of.get(&id).copied();
         let parent = parent.filter(|_| !self.has_day_keys(id));

@@ -94,6 +94,10 @@ impl KnownTables {
         }
     }
 
+    pub(super) fn set_names(&self) -> impl Iterator<Item = &(SetHolder, Label)> {
+        self.sets.keys()
+    }
+
     /// The number of values in the largest set.
     pub(crate) fn highest_count(&self) -> usize {
         self.sets.values().map(StoredSet::len).max().unwrap_or(0)

@@ -114,7 +114,10 @@ pub(super) fn kind(row: &Row) -> RowKind {
         Row::Issuer(_) => RowKind::Issuer,
         Row::Team(row) => match **row {
             TeamRow::Team(_) => RowKind::Team,
-            TeamRow::Object(_) | TeamRow::Guardrails(_) => RowKind::TeamObject,
+            TeamRow::Object(_)
+            | TeamRow::Guardrails(_)
+            | TeamRow::Namespace(_)
+            | TeamRow::FormerMarks(_) => RowKind::TeamObject,
             TeamRow::Roles(_) => RowKind::Role,
         },
         Row::Policy(_) => RowKind::Policy,

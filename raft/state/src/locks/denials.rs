@@ -8,6 +8,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_audit::namespaces::team_in;
+
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::text;
@@ -97,7 +99,7 @@ impl State {
         // A team's policy stops the agent only at the server that it is for.
         let team = stack
             .filter(|_| layer == 0)
-            .and_then(|(server, it)| Some((server, String::from(it.team?))));
+            .and_then(|(server, it)| Some((server, String::from(team_in(it.namespace?)))));
         let user = self.grant_history(&grant).and_then(|it| it.user);
         let user = user.filter(|_| rule.locks_user);
         let target = LockTarget {

@@ -99,6 +99,7 @@ impl State {
             return TeamFault::Attached.into();
         }
         self.set_team(entry, actor, TeamObject::Policy(name.into()), None);
+        self.remove_former_marks(entry, actor, name);
         self.shadow_remove(entry, actor, name);
         let row = Row::Policy(name.into());
         let (before, old) = (self.row_digest(&row), self.policy_fields(name));

@@ -1,5 +1,6 @@
 //! Rows and keys for two-person approval and policy history.
 
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -29,6 +30,18 @@ pub struct ChangeRequest {
     /// Set for a team's change. In the row it follows all other fields.
     #[serde(skip)]
     pub team: Option<TeamOrigin>,
+    /// Set from cluster version 29 on. In the row it follows the team.
+    #[serde(skip)]
+    pub basis: Option<RequestBasis>,
+}
+
+/// The objects that a request has read or would change, each as `KIND/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestBasis {
+    /// With their digests at the time of the proposal. Emptied once the request is decided.
+    pub(crate) objects: BTreeMap<String, Option<[u8; 16]>>,
+    /// Those whose change has voided the request.
+    pub changed: Vec<String>,
 }
 
 /// The team for which a change is proposed.
@@ -41,12 +54,24 @@ pub struct TeamOrigin {
 
 impl ChangeRequest {
     pub(crate) fn to_row(&self) -> Vec<u8> {
-        self.team.as_ref().map_or_else(|| encode(self), |team| encode(&(self, team)))
+        match (&self.team, &self.basis) {
+            (team, Some(basis)) => encode(&(self, team, basis)),
+            (Some(team), None) => encode(&(self, team)),
+            (None, None) => encode(self),
+        }
     }
 
     pub(crate) fn from_row(row: &[u8]) -> Result<Self, CodecError> {
         let with_team = |(request, team)| Self { team: Some(team), ..request };
-        decode(row).or_else(|_trailing| decode(row).map(with_team))
+        let with_basis = |(request, team, basis)| Self { team, basis: Some(basis), ..request };
+        let earlier = decode(row).or_else(|_trailing| decode(row).map(with_team));
+        earlier.or_else(|_trailing| decode(row).map(with_basis))
+    }
+
+    /// The team for which the change is proposed.
+    #[must_use]
+    pub fn team_name(&self) -> Option<&str> {
+        self.team.as_ref().map(|origin| &*origin.team)
     }
 
     /// The users who have approved the change so far.

@@ -6,7 +6,7 @@ use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use super::Row;
-use crate::command::{GuardrailScope, Label, ScimId, SetHolder, TeamObject, ValueHash};
+use crate::command::{GuardrailScope, Label, PolicyMark, ScimId, SetHolder, TeamObject, ValueHash};
 
 /// A row about teams. Its encoding is its key: append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,6 +16,9 @@ pub(crate) enum TeamRow {
     Guardrails(GuardrailScope),
     /// A user's further roles.
     Roles(String),
+    /// The namespace for a team of this name.
+    Namespace(String),
+    FormerMarks(PolicyMark),
 }
 
 impl TeamRow {

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
 use crate::State;
-use crate::command::{GrantId, ServerId, TeamObject};
+use crate::command::{GrantId, LockId, RELEASE_1_2, ServerId, TeamObject};
 use crate::errors::TeamFault;
 
 /// Whether a team may give this name to a new object. With a namespace of its own, it can neither
@@ -97,6 +97,21 @@ impl<'a> TeamCheck<'a> {
             return Ok(());
         }
         Err(if self.has_part_of(id) { TeamFault::SharedGrant } else { TeamFault::Central })
+    }
+
+    /// Access for a user outside the groups to which the team is limited needs the centre.
+    pub(crate) fn gives_access_to(&mut self, user: &str) {
+        let groups = self.state.groups_for_rules(Some(user)).unwrap_or_default();
+        self.needs_central |= !self.state.may_team_give_access(self.name, &groups);
+    }
+
+    /// A lock of the team. One from before a move stops calls that are no longer the team's.
+    pub(crate) fn lock(&self, id: LockId) -> TeamCheckResult {
+        self.own(&TeamObject::Lock(id))?;
+        let server =
+            self.state.lock(id).and_then(|lock| self.state.server(&lock.terms.target.server?));
+        let server = server.filter(|_| self.state.version() >= RELEASE_1_2);
+        server.map_or(Ok(()), |server| self.server(server.id))
     }
 
     pub(crate) fn request(&self, id: &str) -> TeamCheckResult {

@@ -77,10 +77,10 @@ impl State {
         let command = command.filter(|command| command.version() <= self.version());
         let command = command.ok_or(Rejection::ChangeSet)?;
         let change = StateChange::of(&command);
-        if let StateChange::Approval(ApprovalChange::Propose { id, change, kind }) = change {
+        if let StateChange::Approval(ApprovalChange::Propose { id, change, kind, read }) = change {
             let needs_central = self.check_team_change(&team, change)? && !is_central;
             let origin = Some(TeamOrigin { team, needs_central });
-            return self.propose(entry, id.into(), (change.clone(), origin), kind);
+            return self.propose(entry, id.into(), (change.clone(), origin), kind, read);
         }
         let needs_central = self.check_team_commands(&team, core::slice::from_ref(&command))?;
         if (needs_central && !is_central) || self.lacks_approval(change) {

@@ -35,8 +35,8 @@ pub(super) fn target_of(scope: &GuardrailScope) -> String {
 #[derive(Clone, Debug)]
 pub struct StoredStack<'s> {
     pub own: Option<&'s Policy>,
-    /// The team of the grant's own policy.
-    pub team: Option<&'s str>,
+    /// The namespace of the team of the grant's own policy.
+    pub namespace: Option<&'s str>,
     /// Ordered by name.
     pub guardrails: SmallVec<[&'s Policy; 2]>,
 }
@@ -46,7 +46,7 @@ impl<'s> StoredStack<'s> {
     #[must_use]
     pub fn layer(&self, layer: u8) -> Option<(&'s Policy, Namespace<'s>)> {
         match usize::from(layer).checked_sub(1) {
-            None => Some((self.own?, Namespace::of_team(self.team))),
+            None => Some((self.own?, Namespace::of_team(self.namespace))),
             Some(at) => self.guardrails.get(at).map(|it| (*it, Namespace::Guardrail(&it.name))),
         }
     }
@@ -79,7 +79,7 @@ impl State {
     pub fn stack(&self, server: ServerId, policy: Option<&str>) -> StoredStack<'_> {
         StoredStack {
             own: policy.and_then(|name| self.policy(name)),
-            team: policy.and_then(|name| self.team_of_policy(name)),
+            namespace: policy.and_then(|name| self.namespace_of_policy(name)),
             guardrails: self.guardrails_on(server),
         }
     }

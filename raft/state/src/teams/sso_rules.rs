@@ -77,17 +77,6 @@ impl State {
         })
     }
 
-    /// Whether a grant rule can give anything. A team's rule needs the team's server and policy.
-    #[must_use]
-    pub fn is_rule_usable(&self, team: Option<&str>, server: &str, policy: &str) -> bool {
-        self.server_by_name(server).is_none_or(|server| match team {
-            Some(_) => {
-                self.team_of_server(server.id) == team && self.team_of_policy(policy) == team
-            }
-            None => self.may_use_policy(server.id, policy),
-        })
-    }
-
     pub(super) fn team_rules_put(
         &mut self,
         entry: &mut Entry,
@@ -100,6 +89,6 @@ impl State {
         let (central, mut of_teams) = parts.ok_or(CommandResult::NotFound)?;
         of_teams.insert(team.into(), serde_json::from_str(rules).or(Err(TeamFault::Central))?);
         let text = join_sso_rules(central, of_teams).ok_or(TeamFault::Central)?;
-        self.store_rules(entry, actor, text)
+        self.store_rules(entry, actor, Some(team), text)
     }
 }

@@ -28,8 +28,8 @@ impl State {
         view
     }
 
-    /// A view without what grows with the team's users. It has the same basis as the whole view.
-    pub(crate) fn team_objects(&self, team: &str) -> Self {
+    /// A view without what grows with the team's users.
+    fn team_objects(&self, team: &str) -> Self {
         let mut view = Self {
             meta: self.meta.clone(),
             cluster: self.cluster.clone(),
@@ -42,6 +42,7 @@ impl State {
         };
         view.console.control = self.console.control.clone();
         view.teams.descriptions.share(&self.teams.descriptions, &team.into());
+        view.teams.namespaces.share(&self.teams.namespaces, &team.into());
         for object in self.objects_of(team) {
             view.teams.owners.insert(object.clone(), team.into());
             match object {
@@ -55,16 +56,22 @@ impl State {
                 TeamObject::Lock(id) => {
                     if let Some(lock) = self.lock(*id) {
                         view.locks.insert(lock.clone());
+                        // The team has named this user, who need not have a grant of the team.
+                        if let Some(user) = lock.terms.target.user.and_then(|id| self.user(&id)) {
+                            view.directory.insert(user.clone());
+                        }
                     }
                 }
             }
         }
-        view.known = self.known.part(&[SetHolder::Shared].into(), |set| is_set_of_team(team, set));
-        view.teams.grants_digest = Some(self.digest_of_grants_on(view.servers.keys()));
         if let Some((central, mut of_teams)) = self.sso_rule_parts() {
             let grants = of_teams.remove(team).unwrap_or_default();
             let provider = serde_json::json!({ "groups": central.pointer("/provider/groups") });
-            let text = serde_json::json!({ "provider": provider, "grants": grants }).to_string();
+            let mut text = serde_json::json!({ "provider": provider, "grants": grants });
+            if let Some((fields, groups)) = text.as_object_mut().zip(self.groups_of_team(team)) {
+                fields.insert("team_groups".into(), serde_json::json!({ team: groups }));
+            }
+            let text = text.to_string();
             // Other teams' changes must not make this team's plans stale.
             let revision = crate::command::UserId::derive(&[text.as_bytes()]).0 >> 16;
             view.oauth.set_rules(SignInRules { text, revision });

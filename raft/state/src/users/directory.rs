@@ -11,7 +11,9 @@ use super::names::{UserKey, may_be_same_user};
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
-use crate::command::{GrantHistory, GrantId, SetHolder, Subject, USER_IDS, User, UserId};
+use crate::command::{
+    GrantHistory, GrantId, RELEASE_1_2, SetHolder, Subject, USER_IDS, User, UserId,
+};
 use crate::rows::Row;
 use crate::table::{KeyTable, StateTable};
 
@@ -193,6 +195,8 @@ impl State {
         }
         let is_free = holder.is_none();
         let known = holder.or_else(|| self.user_of_account(account?));
+        let known =
+            known.or_else(|| self.unused_provisioned_user(name).filter(|_| account.is_some()));
         let mut user = known.cloned().unwrap_or_else(|| self.new_user(entry, name));
         user.subject = account.cloned();
         let id = user.id;
@@ -201,6 +205,14 @@ impl State {
             self.give_name(entry, id, name);
         }
         Some(id)
+    }
+
+    /// The user that a lock has created under a provisioned user's earlier name. The lock must
+    /// also stop a first sign-in that comes after a rename at the identity provider.
+    fn unused_provisioned_user(&self, name: &str) -> Option<&User> {
+        let provisioned = self.scim_user_for(name).filter(|_| self.version() >= RELEASE_1_2)?;
+        let unused = provisioned.names.iter().filter(|earlier| !self.knows_user(earlier));
+        unused.filter_map(|earlier| self.user_named(earlier)).find(|user| user.subject.is_none())
     }
 
     fn new_user(&self, entry: &Entry, name: &str) -> User {

@@ -88,13 +88,18 @@ impl State {
         let lasts = |sign_in: &SignIn| covers(sign_in.grant) && now < sign_in.ends;
         let sign_in = self.sign_in(&under.id);
         let sign_in = sign_in.filter(|sign_in| lasts(sign_in) && self.is_assertion_intact(under));
-        sign_in.is_some_and(|it| {
-            if self.are_rules(under.rules) {
-                !self.has_scim_users() || self.fits_provisioned_groups(&it.grant)
-            } else {
-                self.has_same_access(&it.grant, under.rules)
-            }
+        let outdated = sign_in.and_then(|it| self.outdated_servers(&it.grant, under.rules));
+        outdated.is_some_and(|servers| {
+            servers.iter().all(|server| self.grant(grant).is_some_and(|it| it.server != *server))
         })
+    }
+
+    /// The servers of a sign-in's grant that its access token no longer opens, because their team
+    /// has changed the user's access.
+    #[must_use]
+    pub fn servers_closed_to(&self, under: SignedIn) -> Vec<ServerId> {
+        let sign_in = self.sign_in(&under.id);
+        sign_in.and_then(|it| self.outdated_servers(&it.grant, under.rules)).unwrap_or_default()
     }
 
     pub(crate) fn are_rules(&self, revision: u64) -> bool {

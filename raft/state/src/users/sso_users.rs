@@ -95,13 +95,15 @@ impl State {
         actor: &str,
         text: String,
     ) -> CommandStepResult {
-        self.store_rules(entry, actor, self.with_team_rules(text))
+        self.store_rules(entry, actor, None, self.with_team_rules(text))
     }
 
+    /// `team` is the one whose part of the rules changes.
     pub(crate) fn store_rules(
         &mut self,
         entry: &mut Entry,
         actor: &str,
+        team: Option<&str>,
         text: String,
     ) -> CommandStepResult {
         within("rules", text.len(), self.limit(Bound::SsoRulesBytes).max)?;
@@ -121,7 +123,9 @@ impl State {
                 before,
                 after,
             };
-            let fields = (describe::digest(before.as_ref()), describe::digest(after.as_ref()));
+            let mut fields = (describe::digest(before.as_ref()), describe::digest(after.as_ref()));
+            let team = team.filter(|_| self.version() >= RELEASE_1_2);
+            fields.1.extend(team.map(|team| ("team", team.into())));
             self.described_change(entry, &fields, &change);
             self.record_text(entry, "sso_rules", &digest(&text), &text);
             self.replace_rules(entry, SignInRules { text, revision });

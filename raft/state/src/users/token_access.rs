@@ -1,5 +1,5 @@
-//! Decides whether an access token that was issued under earlier SSO rules still works. It does as
-//! long as the active rules give its user exactly the access that the token's grant has.
+//! The access that the SSO rules give a user, and whether an earlier access token still works. It
+//! does as long as the active rules give its user the access that the token's grant has.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -16,7 +16,7 @@ use crate::command::{
     CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, RELEASE_1_2, ServerId,
 };
 use crate::rows::{Row, SignInRules};
-use crate::{Bound, Server};
+use crate::{Bound, Grant, Server};
 
 /// The provider's settings that decide who a user is, and in which groups.
 const IDENTITY: [&str; 6] =
@@ -28,6 +28,9 @@ pub(crate) struct AccessRules {
     #[serde(default)]
     provider: BTreeMap<String, Value>,
     grants: Vec<AccessRule>,
+    /// For the teams that have a limit: the groups to whose members they may give access.
+    #[serde(default)]
+    team_groups: BTreeMap<String, Vec<String>>,
     #[serde(default)]
     redirects: Vec<String>,
     #[serde(default)]
@@ -132,41 +135,101 @@ impl State {
         }
     }
 
-    /// `revision` is that of the rules under which a token for this SSO grant was issued.
-    pub(super) fn has_same_access(&self, grant: &GrantId, revision: u64) -> bool {
-        self.oauth.tokens_since.is_some_and(|since| since <= revision)
-            && self.compare_access(grant) == Some(true)
+    /// The servers of a sign-in's grant that its token no longer opens. `None` if the token has
+    /// ended.
+    pub(super) fn outdated_servers(&self, grant: &GrantId, revision: u64) -> Option<Vec<ServerId>> {
+        if !self.are_rules(revision) {
+            self.oauth.tokens_since.filter(|since| *since <= revision)?;
+            return self.compare_access(grant);
+        }
+        // A provisioned user's groups can change at any time, so each call compares the access. A
+        // suspended user passes here, and is then denied with the more helpful reason.
+        let owner = || self.grant(grant)?.owner.as_deref();
+        let user = self.has_scim_users().then(|| self.scim_user_for(owner()?)).flatten();
+        if user.is_some_and(|user| user.profile.is_active) {
+            self.compare_access(grant)
+        } else {
+            Some(Vec::new())
+        }
     }
 
-    /// A provisioned user's groups can change at any time, so each call compares the access. A
-    /// suspended user passes here, and is then denied with the more helpful reason.
-    pub(super) fn fits_provisioned_groups(&self, grant: &GrantId) -> bool {
-        let owner = self.grant(grant).and_then(|grant| grant.owner.as_deref());
-        let user = owner.and_then(|owner| self.scim_user_for(owner));
-        user.is_none_or(|user| !user.profile.is_active) || self.compare_access(grant) == Some(true)
+    /// The groups to whose members a team may give access. `None` if it has no such limit.
+    #[must_use]
+    pub fn groups_of_team(&self, team: &str) -> Option<&[String]> {
+        Some(self.oauth.access.as_ref()?.team_groups.get(team)?)
     }
 
-    /// The usable grant rules that match a user, in order.
-    fn rules_of<'s>(&'s self, user: &'s SsoUser) -> impl Iterator<Item = &'s AccessRule> {
-        let matching = self.oauth.access.iter().flat_map(|rules| {
-            let provisioned = self.provisioned_groups(&user.owner);
-            let groups = provisioned.as_ref().unwrap_or(&user.groups);
-            let of_groups = groups.iter().filter_map(|group| rules.by_group.get(group)).flatten();
-            let named = rules.by_owner.get(&UserKey::of(&user.owner)).into_iter().flatten();
-            let named = named.filter(|(_, name)| self.is_same_user(name, &user.owner));
-            let all = of_groups.chain(named.map(|(at, _)| at)).chain(&rules.for_everyone);
-            BTreeSet::from_iter(all).into_iter().filter_map(|at| rules.grants.get(*at))
-        });
-        matching
-            .filter(|rule| self.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy))
+    pub(crate) fn may_team_give_access(&self, team: &str, groups: &[String]) -> bool {
+        self.groups_of_team(team).is_none_or(|limit| groups.iter().any(|it| limit.contains(it)))
     }
 
-    /// The policy that the rules give a user on a server without a request.
+    /// The grant rules that match a user, in order, with their servers. A provisioned user's SCIM
+    /// groups replace `groups`.
+    fn rules_of(&self, owner: &str, groups: &[String]) -> Vec<(&AccessRule, &Server)> {
+        let Some(rules) = &self.oauth.access else {
+            return Vec::new();
+        };
+        let provisioned = self.provisioned_groups(owner);
+        let groups = provisioned.as_deref().unwrap_or(groups);
+        let of_groups = groups.iter().filter_map(|group| rules.by_group.get(group)).flatten();
+        let named = rules.by_owner.get(&UserKey::of(owner)).into_iter().flatten();
+        let named = named.filter(|(_, name)| self.is_same_user(name, owner));
+        let all = of_groups.chain(named.map(|(at, _)| at)).chain(&rules.for_everyone);
+        let matching = BTreeSet::from_iter(all).into_iter().filter_map(|at| rules.grants.get(*at));
+        let matching = matching.filter_map(|rule| Some((rule, self.server_by_name(&rule.server)?)));
+        let counts = |(rule, server): &(&AccessRule, &Server)| {
+            if self.version() < RELEASE_1_2 {
+                // Members of an earlier version go on to the next rule.
+                return self.may_rule_use_policy(rule, server);
+            }
+            // A team has no say on another's server, not even to deny.
+            rule.team.as_deref().is_none_or(|team| {
+                self.team_of_server(server.id) == Some(team)
+                    && self.may_team_give_access(team, groups)
+            })
+        };
+        matching.filter(counts).collect()
+    }
+
+    /// A team's rule needs the team's server and policy.
+    fn may_rule_use_policy(&self, rule: &AccessRule, server: &Server) -> bool {
+        match rule.team.as_deref() {
+            None => self.may_use_policy(server.id, &rule.policy),
+            team => {
+                self.team_of_server(server.id) == team && self.team_of_policy(&rule.policy) == team
+            }
+        }
+    }
+
+    fn is_broken(&self, rule: &AccessRule, server: &Server) -> bool {
+        self.policy(&rule.policy).is_none() || !self.may_rule_use_policy(rule, server)
+    }
+
+    /// For each server, the first matching rule that needs no request. If that rule is broken, the
+    /// user has no access, because a later rule could give them more.
+    fn standing_rules(&self, owner: &str, groups: &[String]) -> BTreeMap<ServerId, &AccessRule> {
+        let mut first = BTreeMap::new();
+        for (rule, server) in self.rules_of(owner, groups) {
+            if rule.request.is_none() {
+                first.entry(server.id).or_insert((rule, server));
+            }
+        }
+        // The oldest members compare a token's access with that of a broken rule too.
+        let is_ignored = self.version() < IDENTITY_VERSION;
+        first.retain(|_, (rule, server)| is_ignored || !self.is_broken(rule, server));
+        first.into_iter().map(|(server, (rule, _))| (server, rule)).collect()
+    }
+
+    /// The policy that the rules give a user with these groups on each server, without a request.
+    #[must_use]
+    pub fn standing_access(&self, owner: &str, groups: &[String]) -> BTreeMap<ServerId, &str> {
+        let rules = self.standing_rules(owner, groups).into_iter();
+        rules.map(|(server, rule)| (server, &*rule.policy)).collect()
+    }
+
     pub(crate) fn standing_policy(&self, user: &str, server: ServerId) -> Option<&str> {
-        let name = &self.server(&server)?.name;
-        let mut rules = self.rules_of(self.sso_user(user)?);
-        let rule = rules.find(|rule| rule.server == *name && rule.request.is_none())?;
-        self.policy(&rule.policy).map(|policy| &*policy.name)
+        let user = self.sso_user(user)?;
+        self.standing_access(&user.owner, &user.groups).remove(&server)
     }
 
     /// What a user can request. For each server and policy, the first rule decides.
@@ -174,10 +237,9 @@ impl State {
     pub fn access_offers(&self, user: &str) -> Vec<AccessOffer<'_>> {
         let user = self.sso_user(user).filter(|user| !user.removed);
         let mut offers: Vec<AccessOffer<'_>> = Vec::new();
-        for rule in user.into_iter().flat_map(|user| self.rules_of(user)) {
+        for (rule, server) in user.into_iter().flat_map(|it| self.rules_of(&it.owner, &it.groups)) {
             if let Some(terms) = &rule.request
-                && let Some(server) = self.server_by_name(&rule.server)
-                && self.policy(&rule.policy).is_some()
+                && !self.is_broken(rule, server)
                 && !offers.iter().any(|it| it.server.id == server.id && it.policy == rule.policy)
             {
                 let description = terms.description.as_deref();
@@ -202,35 +264,14 @@ impl State {
         rules.map(|rule| (&*rule.server, &*rule.policy))
     }
 
-    fn compare_access(&self, grant: &GrantId) -> Option<bool> {
+    /// See [`Self::outdated_servers`].
+    fn compare_access(&self, grant: &GrantId) -> Option<Vec<ServerId>> {
         let grant = self.grant(grant)?;
         let user = self.sso_user(grant.owner.as_deref()?)?;
-        let mut given = BTreeMap::new();
-        for rule in self.rules_of(user).filter(|rule| rule.request.is_none()) {
-            let server = self.server_by_name(&rule.server);
-            // A hooks server needs a sign-in of its own. Members of an earlier version count it
-            // among all servers anyway.
-            let server = server.filter(|it| {
-                !it.upstream.is_hooks()
-                    || self.version() < IDENTITY_VERSION
-                    || (it.id == grant.server && self.version() >= RELEASE_1_1)
-            });
-            if let Some(server) = server.map(|server| server.id)
-                && [ServerId::ALL, server].contains(&grant.server)
-                && !given.contains_key(&server)
-                && self.check_unbarred(user, &server).is_ok()
-            {
-                given.insert(server, Some(&rule.policy));
-            }
-        }
-        // A sign-in leaves out a server whose rule names a removed policy.
-        if self.version() >= IDENTITY_VERSION {
-            given.retain(|_, policy| policy.is_some_and(|name| self.policy(name).is_some()));
-        }
-        // So does one for whose grant there is no room. The user keeps their other servers.
-        if self.version() >= RELEASE_1_2 && self.is_full(Bound::Grants) {
-            given.retain(|server, _| user.grants.contains_key(server));
-        }
+        let mut rules = self.standing_rules(&user.owner, &user.groups);
+        rules.retain(|server, _| self.would_cover(grant, user, *server));
+        let mut given =
+            BTreeMap::from_iter(rules.iter().map(|(id, rule)| (*id, Some(&rule.policy))));
         let parts = self.parts_of(grant).filter(|(_, part)| part.revoked_at.is_none());
         let held: BTreeMap<_, _> =
             parts.map(|(_, part)| (part.server, part.policy.as_ref())).collect();
@@ -238,6 +279,40 @@ impl State {
             let requested = self.requested_grant(&user.owner, *server);
             given.extend(requested.map(|grant| (*server, grant.policy.as_ref())));
         }
-        Some(!given.is_empty() && given == held)
+        if given == held || self.version() < RELEASE_1_2 {
+            return (given == held && !given.is_empty()).then(Vec::new);
+        }
+        // A team's change must not end a token that its user has for others' servers. The token
+        // only stops opening the team's server, until the client refreshes it.
+        let (kept, outdated): (Vec<ServerId>, Vec<ServerId>) =
+            held.keys().partition(|server| given.get(server) == held.get(server));
+        // Revoked grants count too, or one team's revocation would end the token for another.
+        let is_of_one_team = |server: &ServerId| {
+            let team = self.team_of_server(*server);
+            let mut others = user.grants.keys().filter(|it| **it != ServerId::ALL);
+            team.is_some() && others.any(|other| self.team_of_server(*other) != team)
+        };
+        let mut gained = rules.iter().filter(|(server, _)| !held.contains_key(server));
+        let lasts = !kept.is_empty()
+            && outdated.iter().all(is_of_one_team)
+            && gained.all(|(server, rule)| rule.team.is_some() && is_of_one_team(server));
+        lasts.then_some(outdated)
+    }
+
+    /// Whether a new sign-in for this grant would get a server that the rules give its user.
+    fn would_cover(&self, grant: &Grant, user: &SsoUser, server: ServerId) -> bool {
+        // A hooks server needs a sign-in of its own. Members of an earlier version count it among
+        // all servers anyway.
+        let is_reachable = self.server(&server).is_some_and(|it| !it.upstream.is_hooks())
+            || self.version() < IDENTITY_VERSION
+            || (server == grant.server && self.version() >= RELEASE_1_1);
+        // A user for whose new grant there is no room keeps their other servers.
+        let has_room = self.version() < RELEASE_1_2
+            || !self.is_full(Bound::Grants)
+            || user.grants.contains_key(&server);
+        is_reachable
+            && has_room
+            && [ServerId::ALL, server].contains(&grant.server)
+            && self.check_unbarred(user, &server).is_ok()
     }
 }

@@ -15,16 +15,19 @@ use crate::world::{
 const ID: LockId = LockId(7);
 const THREE_A_MINUTE: Option<DenialThreshold> = Some(DenialThreshold { denials: 3, seconds: 60 });
 
-fn add(target: LockTarget, until: Option<u64>) -> Command {
-    let terms = LockTerms {
+fn terms(target: LockTarget, until: Option<u64>) -> LockTerms {
+    LockTerms {
         id: ID,
         target,
         reason: "INC-1".into(),
         source: LockSource::Administrator,
         author: "admin".into(),
         until: until.map(Micros),
-    };
-    LockCommand::Add { actor: "admin".into(), terms }.into()
+    }
+}
+
+fn add(target: LockTarget, until: Option<u64>) -> Command {
+    LockCommand::Add { actor: "admin".into(), terms: terms(target, until) }.into()
 }
 
 fn set_end(until: Option<u64>) -> Command {
@@ -78,8 +81,11 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         user: Some(UserId(3)),
         grant: Some(GRANT),
     };
+    let terms = terms(LockTarget::default(), None);
+    let for_name = LockCommand::AddForName { actor: "admin".into(), terms, user: "eve".into() };
     vec![
         ("lock_add", add(target, Some(START + HOUR))),
+        ("lock_add_for_name", for_name.into()),
         ("lock_set_end", set_end(Some(START + HOUR))),
         ("lock_remove", remove()),
         ("lock_break_glass", break_glass()),

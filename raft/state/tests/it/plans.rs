@@ -1,16 +1,17 @@
-//! Which changes of grants make a plan stale, also across an upgrade.
+//! Which changes make a plan stale or a pending request void, also across an upgrade.
 
 use tollbook_state::command::{
-    ChangeKind, Command, GrantId, GrantPut, Micros, NewPart, OAuthCommand, PartCommand,
-    RELEASE_1_1, RELEASE_1_2, ServerPut, StaffRole, TeamObject,
+    ChangeKind, Command, ConsoleCommand, GrantId, GrantPut, GuardrailScope, Micros, NewPart,
+    OAuthCommand, PartCommand, PolicyDigest, PolicyPut, RELEASE_1_1, RELEASE_1_2, ServerPut,
+    StaffRole, TeamObject,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult, limits};
 
 use crate::change_sets::{approve, assign, new_grant, propose, rename, role, set};
 use crate::parts::{add, part, remove, revoke, server, world_of};
 use crate::senders::bind;
-use crate::teams::{move_to, on_behalf, team};
-use crate::world::{GRANT, HOUR, START, World, grant_put, server_put};
+use crate::teams::{attach, attach_also, move_to, on_behalf, team};
+use crate::world::{GRANT, HOUR, START, World, grant_put, policy_put, server_put};
 use crate::{console, oauth, vault};
 
 const CENTRAL: Option<&str> = None;
@@ -31,7 +32,7 @@ fn organisation(version: u16) -> World {
     world
 }
 
-/// A plan for the present state, which needs approval.
+/// A plan of release 1.1 for the present state, which needs approval.
 fn plan(world: &World, team: Option<&str>) -> Command {
     let Some(team) = team else {
         let basis = Some(world.state.configuration_digest());
@@ -68,22 +69,91 @@ fn expire() -> Command {
     Command::GrantPut(GrantPut { expires: Some(Micros(START + HOUR)), expected: 1, ..grant_put() })
 }
 
+/// A plan for the present state, which needs approval. `read` has the objects of its files.
+fn plan_of(world: &World, id: &str, read: &[&str], commands: &[Command]) -> Command {
+    let read = Vec::from_iter(read.iter().map(|key| (*key).to_owned()));
+    let plan = set("tina", Some(world.state.basis_of_plan(&read)), commands);
+    ConsoleCommand::ProposePlan(id.into(), plan, ChangeKind::Proposal, read).into()
+}
+
+fn proposal(id: &str, command: Command) -> Command {
+    ConsoleCommand::Propose(id.into(), set("tina", None, &[command]), ChangeKind::Proposal).into()
+}
+
+/// The objects whose change has voided the request.
+fn outdated_by(world: &World, id: &str) -> Vec<String> {
+    let request = world.state.change_requests().find(|it| it.id == id).unwrap();
+    let changed = request.basis.clone().unwrap().changed;
+    assert_eq!(request.status == ApprovalStatus::Void, !changed.is_empty());
+    changed
+}
+
+pub(crate) fn commands() -> Vec<(&'static str, Command)> {
+    let plan = set("ann", Some([3; 32]), &[team("green")]);
+    let read = vec!["policy/p".into()];
+    let command = ConsoleCommand::ProposePlan("a".into(), plan, ChangeKind::Change, read);
+    vec![("propose_plan_of_objects", command.into())]
+}
+
+pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
+    let mut world = World::of_version(RELEASE_1_2);
+    let earlier = world.rows.clone();
+    world.accept(vec![plan_of(&world, "basis", &["policy/p"], &[team("red")])]);
+    let mut new = world.rows.into_iter().filter(|(key, _)| !earlier.contains_key(key));
+    new.find(|(key, _)| key.ends_with(b"basis")).map(|row| ("change_with_basis", row)).into_iter()
+}
+
 #[test]
-fn a_plan_that_was_pending_during_the_upgrade_is_stale_only_after_a_change() {
-    for team in [CENTRAL, RED] {
+fn a_plan_that_was_pending_during_the_upgrade_is_void_only_if_its_objects_change() {
+    let taken = ServerPut { server: server(8), name: "red.new".into(), ..server_put() };
+    let policy = PolicyPut { expected: Some(1), ..policy_put(PolicyDigest([9; 32]), Vec::new()) };
+    for (team, change) in [(CENTRAL, Command::PolicyPut(policy)), (RED, Command::ServerPut(taken))]
+    {
         let mut world = organisation(RELEASE_1_1);
         world.accept(vec![plan(&world, team)]);
-        world.upgrade_to(RELEASE_1_2);
         let approval = approve("root", team.unwrap_or("central"));
-        let results = world.clone().run(vec![expire(), approval.clone()]);
-        assert_eq!(results[1], CommandResult::NotDecided(ApprovalFailure::Outdated));
-        world.accept(vec![approval]);
+        let mut stale = world.clone();
+        stale.accept(vec![expire()]);
+        world.upgrade_to(RELEASE_1_2);
+        stale.upgrade_to(RELEASE_1_2);
+        let outdated = CommandResult::NotDecided(ApprovalFailure::Outdated);
+        assert_eq!(stale.one(approval.clone()), outdated);
+        assert_eq!(world.clone().run(vec![change, approval.clone()])[1], outdated);
+        world.accept(vec![expire(), approval]);
         assert_eq!(world.state.change_requests().next().unwrap().status, ApprovalStatus::Approved);
     }
 }
 
 #[test]
-fn each_change_of_a_grant_makes_plans_stale_except_those_of_other_teams() {
+fn a_plan_is_void_for_good_once_an_object_of_its_files_changes() {
+    let mut world = organisation(RELEASE_1_2);
+    let grant = format!("grant/{}", grant_put().label);
+    let plan = plan_of(&world, "a", &[&grant], &[team("green")]);
+    world.accept(vec![plan.clone(), new_grant(5), team("yellow")]);
+    assert_eq!(outdated_by(&world, "a"), [""; 0]);
+    world.accept(vec![bind(&["10.0.0.0/8"])]);
+    assert_eq!(world.one(plan), CommandResult::Stale);
+    world.accept(vec![bind(&[])]);
+    assert_eq!(outdated_by(&world, "a"), [grant]);
+}
+
+#[test]
+fn requests_to_attach_a_guardrail_add_up_and_void_a_replacement_of_its_list() {
+    let mut world = organisation(RELEASE_1_2);
+    let on = |number| [GuardrailScope::Server(server(number))];
+    world.accept(vec![
+        proposal("one", attach_also("p", &on(1))),
+        proposal("two", attach_also("p", &on(2))),
+        proposal("list", attach("p", &on(3))),
+        approve("root", "one"),
+        approve("root", "two"),
+    ]);
+    assert_eq!(world.state.guardrails()["p"], [on(1), on(2)].concat().into_iter().collect());
+    assert_eq!(outdated_by(&world, "list"), ["guardrails/p"]);
+}
+
+#[test]
+fn each_change_of_a_grant_makes_earlier_plans_stale_except_those_of_other_teams() {
     for version in [RELEASE_1_1, RELEASE_1_2] {
         let world = organisation(version);
         for change in [

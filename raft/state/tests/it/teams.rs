@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use tollbook_state::codec::encode;
 use tollbook_state::command::{
     AccessRequest, AdminCommand, AppliedStack, Command, FurtherRole, GrantId, GrantOption,
-    GrantPut, GuardrailScope, IntentField, PolicyDigest, PolicyPut, ProposedChange, RELEASE_1_1,
-    Scope, ServerId, ServerPut, StaffRole, TeamCommand, TeamObject, TokenHash, Window,
+    GrantPut, GuardrailScope, IntentField, PolicyDigest, PolicyMark, PolicyPut, ProposedChange,
+    RELEASE_1_1, RELEASE_1_2, Scope, ServerId, ServerPut, StaffRole, TeamCommand, TeamObject,
+    TokenHash, Window,
 };
 use tollbook_state::errors::TeamFault;
 use tollbook_state::{ApprovalFailure, CommandResult, Rejection};
@@ -14,7 +15,8 @@ use tollbook_state::{ApprovalFailure, CommandResult, Rejection};
 use crate::change_sets::{approve, assign, propose, role, set};
 use crate::golden::all_commands;
 use crate::world::{
-    GRANT, SERVER, World, allow, charge, grant_put, intent, limit, policy_put, server_put,
+    GRANT, HOUR, SERVER, START, World, allow, charge, grant_put, intent, limit, policy_put,
+    server_put,
 };
 
 const GUARDRAIL: PolicyDigest = PolicyDigest([2; 32]);
@@ -85,7 +87,41 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ),
         ("access_request", propose("a", ProposedChange::Access(access.into()))),
         ("intent_with_stack", guarded_call(1, &[GUARDRAIL], &[])),
+        ("guardrail_attach", attach_also("p", &scopes)),
+        ("access_end", TeamCommand::AccessEnd { actor: actor(), grant: GRANT }.into()),
+        ("namespaces_restore", restore_namespaces()),
     ]
+}
+
+pub(crate) fn attach_also(policy: &str, scopes: &[GuardrailScope]) -> Command {
+    let scopes = BTreeSet::from_iter(scopes.iter().cloned());
+    TeamCommand::GuardrailAttach { actor: "admin".into(), policy: policy.into(), scopes }.into()
+}
+
+fn restore_namespaces() -> Command {
+    let mark = PolicyMark { policy: "p".into(), mark: "paid".into() };
+    let former = [(None, START + HOUR), (Some("blue".into()), START + 2 * HOUR)];
+    let (namespaces, marks) = ([("red".into(), "red.2".into())], [(mark, former.into())]);
+    let (namespaces, marks) = (namespaces.into(), marks.into());
+    TeamCommand::NamespacesRestore { actor: "admin".into(), namespaces, marks }.into()
+}
+
+pub(crate) fn namespace_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
+    let mut world = World::of_version(RELEASE_1_2);
+    world.accept(vec![restore_namespaces()]);
+    let rows = world.rows.into_iter().filter(|(key, _)| key.starts_with(b"#"));
+    ["team_namespace", "former_marks"].into_iter().zip(rows)
+}
+
+#[test]
+fn a_policy_stops_finding_former_marks_once_they_have_expired() {
+    let mut world = World::of_version(RELEASE_1_2);
+    world.accept(vec![restore_namespaces()]);
+    for left in [2, 1, 0] {
+        assert_eq!(world.state.former_marks("p").map(|(_, all)| all.len()).sum::<usize>(), left);
+        world.wait(HOUR);
+        world.one(Command::Seal);
+    }
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
@@ -102,7 +138,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 
 /// The teams `red` and `blue`. The server and its policy are blue's if `is_blue`, or else central.
 fn two_teams(is_blue: bool) -> World {
-    let mut world = World::of_version(RELEASE_1_1);
+    let mut world = World::of_version(RELEASE_1_2);
     world.run(vec![team("red"), team("blue")]);
     if is_blue {
         world.one(move_to("blue", &[TeamObject::Server(SERVER), TeamObject::Policy("p".into())]));

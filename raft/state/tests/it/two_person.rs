@@ -21,7 +21,7 @@ use crate::world::{HOUR, World};
 /// Changes that only take access away.
 const RESTRICT: &str = "GrantRevoke PolicyRemove ServerRemove Tools.RoleRemove
     OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove Parts.Remove Lock.Add
-    Known.Remove
+    Known.Remove Lock.AddForName Team.AccessEnd
     Issuer.Remove Check.Remove";
 /// Calls, sign-ins, decisions and the nodes' own work. A proposal waits once it is stored.
 const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentControlled IntentWith
@@ -37,7 +37,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
-    Admin.SsoRoles Team.OnBehalf ProcessRestart";
+    Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -49,7 +49,8 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Admin.ToolReject User.Erase Lock.SetEnd Lock.Remove Known.Add Known.SuppliedReset
     Scim.Configure Scim.TokenPut Scim.Forget Scim.Restore
     Known.SuppliedRestore SoftwareRestore Issuer.Put GrantPutWith Admin.RolesAssign
-    Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut Check.Put MarksRestore";
+    Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut Check.Put MarksRestore
+    Team.GuardrailAttach Team.NamespacesRestore";
 const GROUPS: [&str; 16] = [
     "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Scim",
     "Sender", "Shadow", "Team", "Tools", "User", "Vault",
@@ -185,10 +186,10 @@ fn admin_token_needs_two_different_approvers() {
 }
 
 #[test]
-fn a_plan_is_void_once_the_configuration_has_changed() {
+fn of_two_plans_that_create_one_grant_the_second_is_void() {
     let mut world = strict();
     let basis = Some(world.state.configuration_digest());
-    world.one(propose("a", set("root", basis, &[new_grant(1)])));
+    world.one(propose("a", set("root", basis, &[new_grant(1), new_grant(2)])));
     world.one(propose("b", set("cat", basis, &[new_grant(2)])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
     assert_eq!(decide(&mut world, "bob", "a"), Err(ApprovalFailure::Outdated));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tollbook_policy::FormerMark;
+
 use super::{History, ObjectKind, ObjectState};
 
 impl History {
@@ -24,6 +26,30 @@ impl History {
     #[expect(clippy::option_option, reason = "unknown is not the same as central")]
     pub(crate) fn team_of(&self, kind: &str, key: &str, index: u64) -> Option<Option<&str>> {
         self.setting(ObjectKind::TeamObject, &[kind, key], index).filter(|_| !self.is_partial)
+    }
+
+    /// The namespace of a team's counters and marks. `None` means unknown.
+    pub(crate) fn namespace_of<'s>(&'s self, team: &'s str, index: u64) -> Option<&'s str> {
+        let known = self.state(ObjectKind::Team, team, index).0.fields()?;
+        Some(known.get("namespace").unwrap_or(team))
+    }
+
+    /// The marks that a policy still found at the time `t` in the namespaces from before its moves.
+    pub(crate) fn former_marks(&self, policy: &str, index: u64, t: u64) -> Vec<FormerMark> {
+        let prefix = format!("marks/{policy}/");
+        let objects = self.objects.get(&ObjectKind::TeamObject).into_iter();
+        let keys = objects.flat_map(|all| all.range(prefix.clone()..)).map(|(key, _)| key);
+        let mut marks = Vec::new();
+        for (key, name) in keys.map_while(|key| Some((key, key.strip_prefix(&prefix)?))) {
+            let fields = self.state(ObjectKind::TeamObject, key, index).0.fields();
+            let texts = fields.and_then(|it| it.get("namespaces")).unwrap_or_default().split(' ');
+            for (namespace, until) in texts.filter_map(|text| text.split_once(':')) {
+                let namespace = Some(namespace.to_owned()).filter(|it| !it.is_empty());
+                let is_active = until.parse::<u64>().is_ok_and(|until| t < until);
+                marks.extend(is_active.then(|| FormerMark { name: name.to_owned(), namespace }));
+            }
+        }
+        marks
     }
 
     /// The guardrails that the records show on a server. A partial export shows none, because it

@@ -245,7 +245,8 @@ impl<'h> CallChecker<'h> {
         let (index, intent) = call;
         let grant = self.grant(&intent.grant, index);
         let policy = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
-        let policy = policy.and_then(|own| stack::recorded(&mut self.evaluator, intent, own));
+        let policy =
+            policy.and_then(|own| stack::recorded(&mut self.evaluator, (index, intent), own));
         let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_ref());
         if let Some(policy) = policy.filter(|_| !intent.is_allowed()) {
             // A denied call violates nothing.
@@ -333,7 +334,8 @@ impl<'h> CallChecker<'h> {
         }
         stack::check(self.history, (index, intent), found);
         let policy = self.evaluator.policy(&named.digest);
-        let policy = policy.and_then(|own| stack::recorded(&mut self.evaluator, intent, own));
+        let policy =
+            policy.and_then(|own| stack::recorded(&mut self.evaluator, (index, intent), own));
         if policy.is_none() {
             found.cannot_check(UncheckedReason::PolicyText);
         }

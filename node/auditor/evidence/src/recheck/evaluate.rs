@@ -71,7 +71,7 @@ pub(super) struct RecordedDefinition {
 
 #[derive(Debug)]
 pub(super) struct CallEvaluator<'h> {
-    history: &'h History,
+    pub(super) history: &'h History,
     /// By digest; `None` if the text is missing or has another digest.
     policies: HashMap<String, Option<Arc<Policy>>>,
     definitions: HashMap<String, Option<Arc<RecordedDefinition>>>,

@@ -65,7 +65,7 @@ impl<'a> CallCharges<'a> {
     fn namespace_of(self, row: u32) -> Namespace<'a> {
         let guardrail = self.policy.guardrail(StackLayer::split(row).0);
         guardrail.map_or_else(
-            || Namespace::of_team(self.policy.team()),
+            || Namespace::of_team(self.policy.namespace()),
             |it| Namespace::Guardrail(&it.name),
         )
     }

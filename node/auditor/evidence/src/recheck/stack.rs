@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use tollbook_audit::namespaces::team_in;
 use tollbook_policy::{Guardrail, Policy, PolicyStack};
 
 use super::evaluate::CallEvaluator;
@@ -13,14 +14,15 @@ use crate::history::{History, ObjectKind};
 /// The grant's policy with the guardrails of the record. `None` if a text is missing.
 pub(super) fn recorded(
     evaluator: &mut CallEvaluator<'_>,
-    intent: &CheckedIntent<'_>,
+    (index, intent): (u64, &CheckedIntent<'_>),
     own: Arc<Policy>,
 ) -> Option<PolicyStack> {
+    let former = evaluator.history.former_marks(&intent.policy.as_ref()?.name, index, intent.t);
     let guardrails = intent.guardrails.iter().map(|(name, digest)| {
         Some(Guardrail { name: (**name).to_owned(), policy: evaluator.policy(digest)? })
     });
-    let team = intent.policy_team.as_deref().map(String::from);
-    Some(PolicyStack::new(own, team, guardrails.collect::<Option<_>>()?))
+    let namespace = intent.policy_team.as_deref().map(String::from);
+    Some(PolicyStack::after_moves(own, namespace, guardrails.collect::<Option<_>>()?, former))
 }
 
 /// Checks that the record names the active text of each attached guardrail, and its policy's team.
@@ -46,7 +48,11 @@ pub(super) fn check(
         found.violates(ViolationKind::Grant, reason);
     }
     let team = intent.policy.as_ref().and_then(|it| history.team_of("policy", &it.name, index));
-    if team.is_some_and(|team| team != intent.policy_team.as_deref()) {
+    let recorded = intent.policy_team.as_deref();
+    let namespace = team.flatten().and_then(|team| history.namespace_of(team, index));
+    if team.is_some_and(|team| team != recorded.map(team_in))
+        || namespace.is_some_and(|namespace| Some(namespace) != recorded)
+    {
         let reason = "it used the sets and counters of another team than its policy's";
         found.violates(ViolationKind::Grant, reason);
     }

@@ -48,7 +48,7 @@ POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET adm
 PUT admins/eve {"role":"monitor"}; POST owners/eve/rename {"name":"eva"}
 DELETE admins/eva; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
 POST audit/calls {"filter":{"user":"ann"}}; POST audit/census {"grants":[]}; GET audit/missing
-POST audit/exports {"user":"ann"}
+POST audit/exports {"user":"ann"}; GET audit/changes
 GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow

@@ -37,7 +37,8 @@ POST sets/ids/add {"values":["2"],"kind":"id"}; POST supplied-values/reset?user=
 PATCH locks/LOCK {"for":"1m"}; DELETE locks/LOCK
 POST log-key/rotate {}; POST admin-token/rotate
 PUT teams/new {}; DELETE teams/red; POST team-moves {"to":"red","servers":["other"],"sure":true}
-PUT guardrails/open {"servers":["s"]}; DELETE guardrails/open"#;
+PUT guardrails/open {"servers":["s"]}; DELETE guardrails/open
+POST guardrails/open/attach {"servers":["other"]}"#;
 /// These need approval too, but also an identity provider, an old audit log or a changed tool.
 /// Their commands are covered by the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
@@ -47,7 +48,7 @@ const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
 DELETE issuers/i; DELETE checks/c
 DELETE session; DELETE login; DELETE grants/s/servers/s; POST locks; POST sets/ids/remove
-POST access/decisions";
+POST access/decisions; DELETE grants/s/requested-access";
 /// These only read, decide another user's request, or concern the caller's session or one node.
 const CHANGE_NO_ACCESS: &str = "POST policies/s/check; POST policies/s/rehearsal; POST audit/calls
 POST configuration/plan; POST audit/payloads; POST audit/openings; POST audit/census

@@ -95,6 +95,29 @@ impl ScimFixture {
 }
 
 #[test]
+fn a_user_is_locked_or_removed_before_their_first_sign_in() {
+    let scim = ScimFixture::start(1);
+    let (sso, (sam, ..)) = (&scim.sso, scim.sam());
+    sso.admin(&["lock", "add", "--user", "sam", "--reason", "phished"]);
+    scim.patch(&sam, &json!([{ "op": "Replace", "path": "userName", "value": "samuel" }]));
+    let refused = sso.nodes[0].run(&["lock", "add", "--user", "una", "--reason", "r"]);
+    assert_has(&stderr(&refused), "`--unlisted`");
+    sso.admin(&["lock", "add", "--user", "una", "--unlisted", "--reason", "r"]);
+    for (user, is_locked) in [("samuel", true), ("una", true), ("vic", false)] {
+        let response = sso.call("shop", &sso.sign_in(user, "shop"));
+        assert_eq!(
+            response.body.to_lowercase().contains("lock"),
+            is_locked,
+            "{user}: {response:?}"
+        );
+    }
+    scim.create("/Users", &json!({ "userName": "tom" }));
+    sso.admin(&["user", "remove", "tom"]);
+    assert_eq!(sso.admin(&["user", "show", "tom"])["removed"], true);
+    assert_eq!(sso.authorize("tom", "shop")["error"], "access_denied");
+}
+
+#[test]
 fn after_a_deactivation_no_node_accepts_any_token_of_the_user() {
     let scim = ScimFixture::start(3);
     let (sso, (user, ..)) = (&scim.sso, scim.sam());

@@ -18,7 +18,7 @@ use crate::tools::fixture::{ClusterFixture, content, events, request_in, result,
 
 /// Registers the check `pdp`, which acts on the first of some words in a request. Returns the
 /// requests that it has received.
-fn with_check(fixture: &ClusterFixture, flags: &str) -> Arc<Mutex<Vec<Message>>> {
+pub(crate) fn with_check(fixture: &ClusterFixture, flags: &str) -> Arc<Mutex<Vec<Message>>> {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let own = Arc::clone(&heard);
     let url = mock::serve(move |request| {

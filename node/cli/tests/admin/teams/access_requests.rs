@@ -1,9 +1,11 @@
 //! Access on request, and roles in teams from the identity provider's groups.
 
+use std::process::Output;
+
 use serde_json::{Value, json};
 
 use tollbook_kit::issuer::word;
-use tollbook_kit::{assert_has, eventually, mock, text, tollbook};
+use tollbook_kit::{assert_has, eventually, http, mock, text, tollbook};
 
 use crate::injection::confirmation::MyAccess;
 use crate::oauth::fixture::SsoFixture;
@@ -94,4 +96,80 @@ fn a_teams_sso_rules_give_only_its_servers_and_outlast_the_central_ones() {
     fixture.apply(&json!({}));
     let shown = fixture.admin(&["sso", "show", "--team", "red"]).to_string();
     assert!(shown.contains("red.bank") && !shown.contains("shop"), "{shown}");
+}
+
+/// Replaces red's SSO rules with rules for `red.bank`.
+fn apply_team_rules(fixture: &SsoFixture, mut rules: Value) -> Output {
+    for rule in rules.as_array_mut().unwrap() {
+        rule["server"] = "red.bank".into();
+    }
+    let file = fixture.file(&json!({"grants": rules}));
+    fixture.nodes[0].run(&["sso", "apply", &file, "--team", "red"])
+}
+
+fn add_closed_policy(fixture: &SsoFixture) {
+    let policy = fixture.file(&json!({"version": "1", "default": "deny"}));
+    fixture.admin(&["policy", "apply", "red.none", &policy, "--team", "red"]);
+}
+
+#[test]
+fn a_team_ends_requested_access_and_the_standing_access_stays() {
+    let fixture = with_offer();
+    add_closed_policy(&fixture);
+    let offer = |max| json!({"policy": "red.all", "groups": ["staff"], "request": {"max": max}});
+    let offer = |max| apply_team_rules(&fixture, json!([{"policy": "red.none"}, offer(max)]));
+    offer("1h");
+    let id = submit(&fixture, &mut MyAccess::sign_in(&fixture, "ann"), "1h");
+    login(&fixture, "bob", "");
+    offer("10m");
+    assert_has(&run(&fixture, "bob", &format!("approval approve {id}")).1, "at most `10m`");
+    offer("1h");
+    assert_eq!(run(&fixture, "bob", &format!("approval approve {id}")).0, 0);
+    assert_eq!(fixture.call("red.bank", &fixture.sign_in("ann", "red.bank")).body, mock::RESULT);
+    let grant = &fixture.admin(&["grant", "list", "--team", "red"])[0];
+    assert!(grant["requested_until"].is_string(), "{grant}");
+    let end = ["grant", "end-request", word(&grant["name"]), "--team", "red"];
+    assert_eq!(fixture.admin(&end)["policy"], "red.none");
+    assert_has(&fixture.call("red.bank", &fixture.sign_in("ann", "red.bank")).body, "DENIED");
+    assert_has(&text(&fixture.nodes[0].run(&end).stderr), "no requested access");
+    fixture.sign_in("cat", "shop");
+    let sign_ins = fixture.admin(&["sso", "list", "--team", "red"]).to_string();
+    assert!(sign_ins.contains("ann") && !sign_ins.contains("cat"), "{sign_ins}");
+    assert_eq!(fixture.recheck("export")["result"], "enforced");
+}
+
+#[test]
+fn a_teams_rules_end_no_token_that_opens_other_servers() {
+    let fixture = with_offer();
+    add_closed_policy(&fixture);
+    let mut tokens = fixture.sign_in("ann", "");
+    for (policy, expected) in [("red.all", "result"), ("red.none", "DENIED")] {
+        assert!(apply_team_rules(&fixture, json!([{"policy": policy}])).status.success());
+        assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
+        assert_ne!(fixture.call("red.bank", &tokens).status(), 200);
+        tokens = fixture.refresh(&tokens);
+        assert_has(&fixture.call("red.bank", &tokens).body, expected);
+    }
+}
+
+#[test]
+fn the_centre_limits_the_groups_to_which_a_team_gives_access() {
+    let fixture = with_offer();
+    let notes = || text(&fixture.nodes[0].run(&["doctor"]).stderr);
+    assert_has(&notes(), "teams can give access to any user: `red`");
+    apply_team_rules(&fixture, json!([{"policy": "red.all"}]));
+    let tokens = fixture.sign_in("ann", "red.bank");
+    fixture.apply(&json!({"team_groups": {"red": ["treasury"]}}));
+    assert!(!notes().contains("any user"));
+    assert_eq!(fixture.call("red.bank", &tokens).status(), 401);
+    assert_eq!(fixture.authorize("ann", "red.bank")["error"], "access_denied");
+    let refused = apply_team_rules(&fixture, json!([{"policy": "red.all", "groups": ["staff"]}]));
+    assert_has(&text(&refused.stderr), "only to the groups [treasury]");
+    let tina = fixture.admin(&["role", "add", "tina", "--role", "administrator@red"]);
+    let grant = json!({"name": "red.g", "server": "red.bank", "policy": "red.all", "owner": "ann"});
+    let url = format!("{}/api/v1/grants", fixture.nodes[0].address("admin"));
+    let headers = http::mcp_headers(word(&tina["token"]));
+    assert_eq!(http::send("POST", &url, &headers, &grant.to_string()).status(), 202);
+    fixture.apply(&json!({"team_groups": {"red": ["staff"]}}));
+    assert_eq!(fixture.call("red.bank", &fixture.sign_in("ann", "red.bank")).body, mock::RESULT);
 }

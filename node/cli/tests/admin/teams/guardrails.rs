@@ -2,10 +2,12 @@
 
 use serde_json::{Value, json};
 
-use tollbook_kit::assert_has;
+use tollbook_kit::{assert_has, text};
 
 use super::{furnish, ran};
 use crate::console::two_person_routes::submit;
+use crate::payments::checks::with_check;
+use crate::payments::recheck;
 use crate::tools::fixture::{ClusterFixture, content, request_in, result, tool, whole};
 
 fn attach(fixture: &ClusterFixture, name: &str, mut policy: Value, scope: &str) -> String {
@@ -129,4 +131,84 @@ fn detaching_needs_a_second_user_and_attaching_does_not() {
     assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "widens access");
     fixture.run(&format!("approval approve {id} {bob}"), 0);
     assert!(ran(&agent));
+}
+
+#[test]
+fn a_guardrails_check_gets_a_result_after_central_redactions_and_before_a_teams() {
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("read", "")])]);
+    let heard = with_check(&fixture, "");
+    let redact = |word| json!({"find": "regex", "value": word, "do": "redact"});
+    let agent = fixture.agent("s", &json!({"read": {"results": [redact("listed")]}}));
+    let rules = [redact("1234"), json!({"find": "check", "value": "pdp", "do": "withhold"})];
+    attach(&fixture, "scan", json!({"tools": {"*": {"results": rules}}}), "--all");
+    server.lock().answer = whole(&result(&content("ran with listed pin 1234")));
+    assert_has(&agent.call("read", &json!({})), "ran with");
+    fixture.run("team add red", 0);
+    fixture.run("team move --to red --server s --policy s --yes", 0);
+    assert_has(&agent.call("read", &json!({})), "WITHHELD");
+    assert!(heard.lock().iter().all(|request| !request.body.contains("1234")));
+    let doctor = fixture.nodes[0].run(&["doctor"]);
+    assert_has(&text(&doctor.stderr), "before the redactions of teams' policies: `s`");
+}
+
+#[test]
+fn a_redaction_ahead_of_a_check_waits_for_approval() {
+    let fixture = ClusterFixture::of(1, "");
+    furnish(&fixture, None, "s", "ann");
+    with_check(&fixture, "");
+    fixture.apply("s", &json!({}));
+    let check = json!({"find": "check", "value": "pdp", "do": "withhold"});
+    attach(&fixture, "scan", json!({"tools": {"pay": {"results": [check]}}}), "--all");
+    let redacts = json!({"results": [{"find": "emails", "do": "redact"}]});
+    fixture.apply("mask", &json!({"pay": redacts}));
+    let (_, root) = fixture.user("root", "administrator");
+    fixture.user("bob", "approver");
+    fixture.run("two-person loosens", 0);
+    for (tools, code) in
+        [(json!({"ask": redacts}), 0), (json!({"ask": redacts, "pay": redacts}), 75)]
+    {
+        let policy = json!({"version": "1", "default": "allow", "tools": tools});
+        fixture.run(&format!("policy apply s {} {root}", fixture.file("s.json", &policy)), code);
+    }
+    submit(&fixture, &format!("guardrail attach mask --all {root}"));
+}
+
+#[test]
+fn a_team_evades_neither_a_guardrails_capture_nor_its_tool_names() {
+    let fixture = ClusterFixture::of(1, "");
+    let agent = furnish(&fixture, Some("red"), "red.s", "ann");
+    agent.list();
+    let own = json!({"version": "1", "tools": {"pay": {}, "Pay": {}}, "audit": {"level": "keys"}});
+    fixture.run(&format!("policy apply red.s {} --team red", fixture.file("own.json", &own)), 0);
+    let cap = json!({"pay": {"deny_if": [{"conditions": above(10)}]}});
+    attach(&fixture, "cap", json!({"tools": cap}), "--all");
+    let notes = || text(&fixture.nodes[0].run(&["doctor"]).stderr);
+    assert_has(&notes(), "can turn off the capture");
+    attach(&fixture, "cap", json!({"tools": cap, "audit": {"required": true}}), "--all");
+    assert!(!notes().contains("capture"));
+    for (tool, amount, runs) in [("pay", 1, true), ("pay", 11, false), ("Pay", 11, false)] {
+        assert_eq!(agent.call(tool, &json!({"amount": amount})).contains("\"ran\""), runs);
+    }
+    assert_has(
+        &recheck(&fixture.nodes[0], &fixture.home.path().join("backup")),
+        "1 confirmed, 0 in violation, 0 not",
+    );
+}
+
+#[test]
+fn only_a_central_approver_remembers_a_value_in_a_guardrails_set() {
+    let fixture = ClusterFixture::of(1, "");
+    let agent = furnish(&fixture, Some("red"), "red.s", "ann");
+    let unknown = json!([{"path": "args.to", "op": "not_known", "value": "payees"}]);
+    let tools = json!({"pay": {"deny_if": [{"conditions": unknown, "ask": "1h"}]}});
+    attach(&fixture, "new", json!({"sets": {"payees": {"kind": "id"}}, "tools": tools}), "--all");
+    let pay = || agent.call("pay", &json!({"to": "p1"}));
+    let (id, (_, red)) = (request_in(&pay()), fixture.user("red", "approver@red"));
+    for command in ["show", "approve --remember"] {
+        let said = fixture.run(&format!("approval {command} {id} {red}"), 0);
+        assert_has(&said, "only a central approver");
+    }
+    assert_has(&pay(), "ran");
+    request_in(&pay());
 }

@@ -29,18 +29,19 @@ POST audit/prunings; GET audit/records; GET audit/report; GET audit/retention
 PUT audit/retention; GET backup; POST backup/completed; GET backup/payloads/0/0/1
 GET backup/segments/0; GET backup/state; GET cluster; POST cluster/authority; POST cluster/drain
 DELETE cluster/nodes/n1; POST cluster/nodes/n1/promote; POST cluster/tokens
-POST cluster/transfer; GET config; POST config/reload; GET destinations
+POST cluster/transfer; GET config; POST config/reload
 DELETE destinations/NAME; PUT destinations/NAME; POST destinations/NAME/test; GET doctor
 GET doctor/production
 PUT guardrails/NAME; DELETE guardrails/NAME; GET health; GET issuers; DELETE issuers/NAME
-GET checks; GET checks/NAME; PUT checks/NAME; DELETE checks/NAME; POST checks/NAME/test
+POST guardrails/NAME/attach; GET checks/NAME; PUT checks/NAME; DELETE checks/NAME
+POST checks/NAME/test
 GET issuers/NAME; PUT issuers/NAME; GET log-key; POST log-key/rotate; GET owners
 DELETE owners/NAME; GET owners/NAME; POST owners/NAME/allow; POST owners/NAME/rename
 POST owners/NAME/review; GET process-log; GET scim; PUT scim; POST scim/token
 DELETE scim/users/NAME; GET seal; DELETE seal/recovery-key; POST seal/recovery-key
 POST seal/rotate; PUT second-person; DELETE servers/NAME/oauth; POST servers/NAME/oauth
 POST servers/NAME/stderr
-PUT servers/NAME/oauth; GET sign-ins; DELETE sign-ins/NAME; GET signing-keys
+PUT servers/NAME/oauth; DELETE sign-ins/NAME; GET signing-keys
 POST signing-keys/rotate; GET status; POST supplied-values/reset; PUT teams/red
 DELETE teams/blue; POST team-moves; GET /metrics";
 /// These list the team's own objects and calls.
@@ -51,7 +52,8 @@ GET grants; GET guardrails; GET inventory; GET inventory/sbom; GET locks; GET po
 GET second-person; GET sets; GET sign-in; GET teams; GET usage; GET policies/red.s/shadow/report
 POST policies/red.s/rehearsal {"version":"1","default":"deny"}; GET grants/red.s/clients
 POST configuration/plan {"configuration":{"team":"red"},"prune":true}; GET servers/hus
-GET policies/hus; GET grants/hus; GET sets/ids; GET sets/ids?user=ann; GET servers/red.s/tools"#;
+GET policies/hus; GET grants/hus; GET sets/ids; GET sets/ids?user=ann; GET servers/red.s/tools
+GET audit/changes; GET checks; GET destinations; GET sign-ins"#;
 /// These name a foreign object. They must answer as if it did not exist.
 const ABOUT_ONE: &str = r#"GET approvals/ID; POST approvals/ID/give
 POST approvals/ID/refuse {"reason":"r"}; POST audit/calls {"filter":{"server":"NAME"}}
@@ -79,7 +81,7 @@ POST policies/red.s/trace {"policy":"{\"version\":\"1\"}","tool":"pay","server":
 GET servers/NAME; DELETE servers/NAME; PUT servers/NAME {"name":"NAME","url":"URL"}
 POST servers {"name":"NAME","url":"URL"}; POST servers/NAME/accept {"hash":"HASH"}
 POST servers/NAME/reject {"hash":"HASH"}; GET servers/NAME/recommendation; POST servers/NAME/test
-GET servers/NAME/exits; POST servers/NAME/restart
+GET servers/NAME/exits; POST servers/NAME/restart; DELETE grants/NAME/requested-access
 GET servers/NAME/tools; GET sets/NAME; GET sets/ids?grant=NAME; GET sets?user=NAME
 POST sets/ids/remove {"values":["NAME"]}; POST sets/ids/add?grant=NAME {"values":["1"],"kind":"id"}
 POST access/decisions {"review":"red.q","decisions":[{"row":"grant:NAME","decision":"revoke"}]}

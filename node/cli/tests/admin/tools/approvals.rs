@@ -60,6 +60,9 @@ fn a_large_call_can_be_approved_and_a_flood_displaces_only_requests_without_vote
     let waiting = Vec::from_iter(waiting.map(|it| it["id"].as_str().unwrap()));
     assert_eq!(waiting.len(), 32);
     assert_eq!([&voted, &oldest, &newest].map(|id| waiting.contains(&&**id)), [true, false, true]);
+    let mut displaced = fixture.records("admin").into_iter();
+    let first = displaced.find(|record| record["action"] == "approval_displace").unwrap();
+    assert_eq!(first["target"], oldest);
     assert_has(&call(1), "An approver rejected");
     let shown = fixture.json(&format!("approval show {voted}"));
     assert!(shown["arguments"].as_str().unwrap().len() > 250_000);

@@ -32,6 +32,14 @@ pub(crate) struct CheckScope<'a> {
     pub(crate) call: Option<CallId>,
 }
 
+/// One message, as the checks get it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckedMessages<'a> {
+    pub(crate) delivered: &'a [u8],
+    /// For the checks of guardrails. `None` if it could not be filtered.
+    pub(crate) before_team: Option<&'a [u8]>,
+}
+
 /// A rule that blocks a message.
 #[derive(Debug)]
 pub(crate) struct BlockingCheck {
@@ -50,15 +58,25 @@ impl ResultChecker {
     pub(crate) async fn blocking(
         &self,
         (inspection, tool): (Inspection<'_>, Option<&str>),
-        message: &[u8],
+        messages: CheckedMessages<'_>,
     ) -> Option<BlockingCheck> {
         let rules = Vec::from_iter(inspection.checks());
-        let Some(texts) = result_texts(message) else {
+        let request = |message| {
+            let texts = result_texts(message)?;
+            Some(self.caller.request(tool.unwrap_or("*"), CheckedData::Texts(&texts)))
+        };
+        let own = request(messages.delivered);
+        let of_guardrails = messages.before_team.and_then(|message| {
+            if std::ptr::eq(message, messages.delivered) { own.clone() } else { request(message) }
+        });
+        let Some((own, of_guardrails)) = own.zip(of_guardrails) else {
             let rule = rules.into_iter().next()?.rule;
             return Some(BlockingCheck { rule, message: NOT_CHECKED.to_owned() });
         };
-        let body = self.caller.request(tool.unwrap_or("*"), CheckedData::Texts(&texts));
-        let asked = rules.iter().map(|rule| self.client.ask(rule.check, self.call, body.clone()));
+        let asked = rules.iter().map(|rule| {
+            let body = if rule.is_of_guardrail { &of_guardrails } else { &own };
+            self.client.ask(rule.check, self.call, body.clone())
+        });
         let responses = join_all(asked).await;
         let (decisions, reasons) = &mut *self.found.lock();
         for response in &responses {

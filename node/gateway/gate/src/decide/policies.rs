@@ -12,7 +12,7 @@ use tollbook_audit::limits::GUARDRAILS_MAX;
 use tollbook_mcp::ToolCall;
 use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
 use tollbook_policy::{CallInputs, Cause, ConditionEdition, MethodDecision, Pin, Policy};
-use tollbook_policy::{Guardrail, PolicyStack, StackLayer};
+use tollbook_policy::{FormerMark, Guardrail, PolicyStack, StackLayer};
 use tollbook_raft::Replica;
 use tollbook_state::State;
 use tollbook_state::command::{AppliedStack, ROW_BITS, ServerId};
@@ -117,7 +117,7 @@ impl BatchDecision {
             self.policy.as_ref().filter(|it| it.team().is_some() || !it.guardrails().is_empty())?;
         let layers = calls.iter().zip(&self.rulings).map(|(call, it)| (call.id(), it.denied_by.0));
         Some(Box::new(AppliedStack {
-            team: stack.team().map(str::to_owned),
+            team: stack.namespace().map(str::to_owned),
             guardrails: stack
                 .guardrails()
                 .iter()
@@ -406,7 +406,11 @@ impl Policies {
         for policy in &stored.guardrails {
             guardrails.push(Guardrail { name: policy.name.clone(), policy: compiled(policy)? });
         }
-        Ok(Some(PolicyStack::new(compiled(own)?, stored.team.map(str::to_owned), guardrails)))
+        let former = state.former_marks(name).flat_map(|(mark, namespaces)| {
+            namespaces.keys().map(|it| FormerMark { name: mark.to_owned(), namespace: it.clone() })
+        });
+        let namespace = stored.namespace.map(str::to_owned);
+        Ok(Some(PolicyStack::after_moves(compiled(own)?, namespace, guardrails, former.collect())))
     }
 
     /// The shadow that the grant's calls are evaluated under, and the layer that it replaces.

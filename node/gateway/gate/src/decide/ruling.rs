@@ -42,7 +42,7 @@ pub struct CallDecision {
     /// Set if the call supplies input, and an approval may carry into it.
     pub(crate) continuation: Option<Box<ContinuationDigests>>,
     /// The policy that denies the call, if one does.
-    pub(crate) denied_by: StackLayer,
+    pub denied_by: StackLayer,
 }
 
 /// What some deferred rules have beyond a [`DeferredRule`].

@@ -80,7 +80,7 @@ pub(crate) async fn disclose(
             request: shown(state, request),
             arguments: parts.next(),
             other_params: parts.next().filter(|others| others != "{}"),
-            new_values: new_values::shown(state, request, &values),
+            new_values: new_values::shown(state, context.replica.team(), request, &values),
             tested_paths,
             seen: seen(state, account.as_ref(), now),
             ..AskedCallInFull::default()

@@ -15,6 +15,7 @@ use crate::web::problem::AdminApiError;
 use crate::web::respond;
 
 const NO_SET: &str = "it is malformed, or its rule has only shared sets";
+const CENTRAL_SET: &str = "only a central approver can add to a set that is not the team's";
 const DECLINED: &str = "an earlier approver chose not to remember";
 
 /// Reads the new values from a request's decrypted parts.
@@ -27,8 +28,15 @@ fn is_declined(request: &ApprovalRequest) -> bool {
     !request.approvers.is_empty() && !request.options.remembers
 }
 
+/// Whether an approver who acts for this team, if any, may add to the set.
+fn may_fill(team: Option<&str>, set: &RememberingSet) -> bool {
+    team.is_none() || tollbook_policy::team_of_set(&set.name).0 == team
+}
+
+/// `team` is the one for which the approver acts.
 pub(super) fn shown(
     state: &State,
+    team: Option<&str>,
     request: &ApprovalRequest,
     values: &[NewValue],
 ) -> Vec<NewCallValue> {
@@ -41,6 +49,7 @@ pub(super) fn shown(
         let (remembered_as, note) = match &value.remember {
             None => (None, NO_SET.to_owned()),
             Some(_) if is_declined(request) => (None, DECLINED.to_owned()),
+            Some((set, _)) if !may_fill(team, set) => (None, CENTRAL_SET.to_owned()),
             Some((set, normal)) => {
                 let room = holder.map_or(0, |it| state.room_in_set(it, &set.name, set.max, source));
                 // Room can appear before the decision, so the value is shown even for a full set.
@@ -80,7 +89,7 @@ impl ValuesToRemember {
             sealed: Vec::new(),
             warnings: vec![format!("nothing was remembered: {why}")],
         };
-        let values = parse(&context.vault.open_parts(request).map_err(AdminApiError::Sealed)?)?;
+        let mut values = parse(&context.vault.open_parts(request).map_err(AdminApiError::Sealed)?)?;
         if request.status != ApprovalStatus::Waiting {
             return Ok(nothing("the request was already decided"));
         } else if values.is_empty() {
@@ -94,10 +103,14 @@ impl ValuesToRemember {
             .value_keys()
             .obtain(holder.ok_or(AdminApiError::RequestUnknown)?)
             .await?;
-        let skipped = values.iter().filter(|value| value.remember.is_none());
-        let warnings: BTreeSet<_> = skipped
-            .map(|value| format!("a value of `{}` was not remembered: {NO_SET}", value.path))
-            .collect();
+        let mut warnings = BTreeSet::new();
+        for value in &mut values {
+            let central = value.remember.take_if(|(set, _)| !may_fill(context.replica.team(), set));
+            if value.remember.is_none() {
+                let why = if central.is_some() { CENTRAL_SET } else { NO_SET };
+                warnings.insert(format!("a value of `{}` was not remembered: {why}", value.path));
+            }
+        }
         Ok(Self {
             sealed: key.remembered(&values, respond::now(context)),
             warnings: warnings.into_iter().collect(),

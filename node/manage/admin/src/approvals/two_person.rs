@@ -1,6 +1,7 @@
 //! `/api/v1/second-person`: the two-person approval setting, and approval requests for changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
@@ -9,19 +10,23 @@ use http::StatusCode;
 use tollbook_api::{AskedCall, AskedCallInFull, PlanItem, TwoPersonNew, TwoPersonSetting};
 use tollbook_audit::hex;
 use tollbook_base::times;
+use tollbook_base::units::read_duration;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::AccessRequest;
 use tollbook_state::command::{
     AdminCommand, ChangeKind, Command, ConsoleCommand, ProposedChange, RoleAssignment,
 };
 use tollbook_state::{
-    ApprovalFailure, ApprovalStatus, ChangeRequest, CommandResult, State as ClusterState,
+    ApprovalFailure, ApprovalStatus, ChangeRequest, CommandResult, NamedObject,
+    State as ClusterState,
 };
 
 use crate::audit::evidence;
 use crate::change::checks;
+use crate::change::effects::{self, EffectScope};
 use crate::change::submit::{self, ID_BYTES, check_version, propose};
 use crate::declarative::{self, describe};
+use crate::scope::ScopedReplica;
 use crate::sets::describe::{ValueView, subject};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
@@ -112,9 +117,10 @@ pub(crate) async fn show(
         request: context.replica.whole().read(|state| shown(state, &request)),
         ..AskedCallInFull::default()
     };
+    full.outdated_by = outdated_by(context, &request);
     if let Some(put) = request.change.policy() {
         full.text = Some(put.text.clone());
-        full.differences = policies::handlers::compare(context, put).await?.0;
+        full.differences = policies::handlers::compare(context, put).await?;
     }
     if let ProposedChange::Access(access) = &request.change {
         let policy = context.replica.read(|state| Some(state.policy(&access.policy)?.text.clone()));
@@ -127,10 +133,17 @@ pub(crate) async fn show(
             values.key = context.gateway.value_keys().open(holder)?;
             evidence::told(context, user, "disclose", format!("request={}", request.id)).await?;
         }
-        full.plan = declarative::handlers::on_copy(context, move |state| {
-            describe::plan(state, &commands, &values)
-        })
-        .await?;
+        let team = request.team_name().map(str::to_owned);
+        let preview = move |replica: &ScopedReplica| {
+            let scope = EffectScope { team: team.as_deref(), ..replica.effect_scope() };
+            replica.read_with_whole(|view, whole| {
+                let effects = effects::of_commands(whole, scope, &commands);
+                // A central approver must see what a team's server gets of central credentials.
+                let state = if scope.reader.is_some() { view } else { whole };
+                describe::plan(state, &commands, effects, &values)
+            })
+        };
+        full.plan = declarative::handlers::on_replica(context, preview).await?;
         let lines = full.plan.iter().flat_map(PlanItem::lines);
         full.text = Some(lines.map(|line| line + "\n").collect());
     }
@@ -160,6 +173,9 @@ pub(crate) async fn decide(
 ) -> Result<Response, AdminApiError> {
     let pending = find(context, id)?;
     let request = pending.id.clone();
+    if decision.is_ok() && pending.status == ApprovalStatus::Waiting {
+        context.replica.whole().read(|state| check_duration(state, &pending))?;
+    }
     let command: Command = match decision {
         Ok(Some(reason)) => AdminCommand::Approve { user, request, reason }.into(),
         Ok(None) | Err(_) => {
@@ -172,13 +188,44 @@ pub(crate) async fn decide(
     if result == CommandResult::NotFound {
         return Err(AdminApiError::RequestUnknown);
     }
-    problem::recorded(result)?;
     let decided = find(context, id)?;
+    let changed = outdated_by(context, &decided);
+    if result == CommandResult::NotDecided(ApprovalFailure::Outdated) && !changed.is_empty() {
+        return Err(AdminApiError::RequestOutdated(changed.join(", ")));
+    }
+    problem::recorded(result)?;
     if decided.status == ApprovalStatus::Approved {
         submit::follow_up(context, &commands_of(&pending)).await;
     }
     let decided = context.replica.whole().read(|state| shown(state, &decided));
     respond::object(StatusCode::OK, &decided, None)
+}
+
+/// The objects whose change has voided the request, in words.
+fn outdated_by(context: &AdminContext, request: &ChangeRequest) -> Vec<String> {
+    let keys = request.basis.iter().flat_map(|basis| &basis.changed);
+    let objects = keys.filter_map(|key| NamedObject::of_key(key));
+    let scope = context.replica.effect_scope();
+    context.replica.whole().read(|state| {
+        objects.filter(|it| scope.shows(state, it)).map(|it| effects::named(&it)).collect()
+    })
+}
+
+/// Rejects access for longer than the SSO rules offer it now.
+fn check_duration(state: &ClusterState, request: &ChangeRequest) -> Result<(), AdminApiError> {
+    let ProposedChange::Access(access) = &request.change else {
+        return Ok(());
+    };
+    let mut offers = state.access_offers(&access.user).into_iter();
+    let offer = offers.find(|it| it.server.id == access.server && it.policy == access.policy);
+    let asked = Duration::from_secs(access.seconds.into());
+    match offer.filter(|offer| read_duration(offer.max) < Some(asked)) {
+        Some(offer) => Err(AdminApiError::AccessTooLong {
+            asked: duration_text(access.seconds),
+            max: offer.max.to_owned(),
+        }),
+        None => Ok(()),
+    }
 }
 
 pub(crate) fn shown(state: &ClusterState, request: &ChangeRequest) -> AskedCall {

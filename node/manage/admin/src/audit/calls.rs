@@ -177,13 +177,19 @@ async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog
 }
 
 /// Collects lines into chunks for the response's body.
-struct LineSender {
+pub(super) struct LineSender {
     chunk: Vec<u8>,
     chunks: mpsc::Sender<io::Result<Bytes>>,
     stopping: CancellationToken,
 }
 
 impl LineSender {
+    /// Sends a record as `/audit/records` does.
+    pub(super) fn push_record(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
+        records::push_line(index, record, &mut self.chunk);
+        if self.chunk.len() >= CHUNK_BYTES { self.flush() } else { Ok(()) }
+    }
+
     fn push(&mut self, line: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.chunk, line)?;
         self.chunk.push(b'\n');
@@ -194,7 +200,7 @@ impl LineSender {
     }
 
     /// Fails if the client has gone or the node is stopping, which ends the search.
-    fn flush(&mut self) -> io::Result<()> {
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
         if self.chunks.is_closed() || self.stopping.is_cancelled() {
             return Err(gone());
@@ -209,7 +215,7 @@ impl LineSender {
 
 /// Runs `work` on a blocking thread and streams its lines. On failure the body is aborted, so that
 /// the client does not mistake a partial response for a complete one.
-fn streamed(
+pub(super) fn streamed(
     context: &AdminContext,
     permit: OwnedSemaphorePermit,
     work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,

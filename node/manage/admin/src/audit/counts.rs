@@ -74,8 +74,7 @@ pub(crate) async fn counts(
         let rows = counts.table.rows(since);
         let (rows, total) = context.replica.read(|state| {
             let is_central = context.replica.team().is_none();
-            let rows = rows
-                .filter(|(_, key, _)| is_central || state.server_by_name(&key.server).is_some());
+            let rows = rows.filter(|(start, key, _)| is_central || is_in_view(state, *start, key));
             grouped(state, rows, &asked, step)
         });
         CallCounts {
@@ -87,6 +86,16 @@ pub(crate) async fn counts(
         }
     });
     respond::object(StatusCode::OK, &found.await?, None)
+}
+
+/// Whether counted calls are a team's. A server's name may have been that of another team's server.
+fn is_in_view(view: &ClusterState, start: u64, key: &CountKey) -> bool {
+    view.server_by_name(&key.server).is_some_and(|server| {
+        match key.grant_id.as_bytes().try_into() {
+            Ok(id) => view.grant(&GrantId(id)).is_some(),
+            Err(_) => server.created.0 <= start,
+        }
+    })
 }
 
 /// A user's name and ID.

@@ -237,7 +237,7 @@ fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<RecordBatch,
 
 /// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
 /// byte as they were hashed. A `seal` record already has an index.
-fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
+pub(super) fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
     let has_index = RecordFields::read(record, &mut Vec::new()).is_some_and(|f| &*f.k == "seal");
     match record.strip_prefix(b"{") {
         Some(fields) if !has_index => {

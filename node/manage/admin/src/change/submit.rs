@@ -46,12 +46,23 @@ pub(crate) async fn commit(
 pub(crate) async fn commit_all(
     context: &AdminContext,
     actor: &Actor,
+    title: String,
+    commands: &[Command],
+) -> Result<CommandResult, AdminApiError> {
+    commit_as(context, actor, title, commands, ChangeKind::Change).await
+}
+
+/// Like [`commit_all`], for commands that the state machine cannot classify by itself.
+pub(crate) async fn commit_as(
+    context: &AdminContext,
+    actor: &Actor,
     mut title: String,
     commands: &[Command],
+    kind: ChangeKind,
 ) -> Result<CommandResult, AdminApiError> {
     title.truncate(title.floor_char_boundary(limits::TITLE_BYTES));
     let set = ChangeSet::new(actor.0.clone(), title, None, commands);
-    match propose(context, ProposedChange::Set(set), ChangeKind::Change).await? {
+    match propose(context, ProposedChange::Set(set), kind).await? {
         (_, Some(request)) => Err(pending(context, actor, request, "")),
         (result, None) => Ok(result),
     }
@@ -120,6 +131,16 @@ pub(crate) async fn propose(
     change: ProposedChange,
     kind: ChangeKind,
 ) -> Result<(CommandResult, Option<String>), AdminApiError> {
+    propose_plan(context, change, kind, None).await
+}
+
+/// Like [`propose`]. `read` has the objects that a plan's basis covers, unless it covers all.
+pub(crate) async fn propose_plan(
+    context: &AdminContext,
+    change: ProposedChange,
+    kind: ChangeKind,
+    read: Option<Vec<String>>,
+) -> Result<(CommandResult, Option<String>), AdminApiError> {
     let mut random = [0; ID_BYTES];
     getrandom::fill(&mut random).map_err(|_| AdminApiError::Random)?;
     let id = context.replica.read(|state| {
@@ -127,7 +148,10 @@ pub(crate) async fn propose(
         let same = all.find(|one| one.status == ApprovalStatus::Waiting && one.change == change);
         same.map_or_else(|| hex(&random), |same| same.id.clone())
     });
-    let command = Command::from(ConsoleCommand::Propose(id.clone(), change, kind));
+    let command = Command::from(match read {
+        Some(read) => ConsoleCommand::ProposePlan(id.clone(), change, kind, read),
+        None => ConsoleCommand::Propose(id.clone(), change, kind),
+    });
     check_version(context, command.version())?;
     let result = context.replica.commit(&command).await?;
     let waits = matches!(result, CommandResult::Recorded { .. });

@@ -22,8 +22,17 @@ pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let mut all = Vec::new();
-    for check in context.replica.read(|state| Vec::from_iter(state.external_checks().cloned())) {
-        all.push(status(&context, check).await);
+    let checks = context.replica.whole().read(|it| Vec::from_iter(it.external_checks().cloned()));
+    for check in checks {
+        let mut status = status(&context, check).await;
+        // A team's policies can name any check, but where it runs is the centre's business.
+        if context.replica.team().is_some() {
+            context.replica.read(|view| status.policies.retain(|name| view.policy(name).is_some()));
+            let CheckConfig { timeout, max_size, record_only, .. } = status.settings;
+            status.settings =
+                CheckConfig { timeout, max_size, record_only, ..CheckConfig::default() };
+        }
+        all.push(status);
     }
     respond::object(StatusCode::OK, &all, None)
 }

@@ -93,7 +93,9 @@ pub(crate) async fn diagnose(
     let _permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     outage_check::check(&context.gateway).await;
     let findings = doctor::thorough(&context.probe, &context.reloader).await;
-    respond::object(StatusCode::OK, &Diagnoses { findings }, None)
+    let state = context.replica.unscoped().copy();
+    let notes = respond::blocking(move || doctor::teams::notes(&state)).await?;
+    respond::object(StatusCode::OK, &Diagnoses { findings, notes }, None)
 }
 
 pub(crate) async fn checklist(

@@ -18,6 +18,7 @@ use tollbook_state::command::{
 use tollbook_state::{Account, State};
 
 use super::items::{compared, field_lines, item, postponed, unknown, weakening};
+use crate::change::effects::SideEffects;
 use crate::policies::describe::{PolicyTexts, given_by};
 use crate::sets::describe::{ValueView, is_one_change};
 use crate::{audit, destinations, locks, roles, servers, settings};
@@ -32,7 +33,13 @@ pub(crate) struct Describer<'a> {
     pub(crate) policies: PolicyTexts<'a>,
 }
 
-pub(crate) fn plan(state: &State, commands: &[Command], values: &ValueView) -> Vec<PlanItem> {
+/// `effects` has an item for each command.
+pub(crate) fn plan(
+    state: &State,
+    commands: &[Command],
+    effects: Vec<SideEffects>,
+    values: &ValueView,
+) -> Vec<PlanItem> {
     let changes = Vec::from_iter(commands.iter().map(StateChange::of));
     let puts = changes.iter().filter_map(|change| change.server_put());
     let mut describer = Describer {
@@ -49,7 +56,17 @@ pub(crate) fn plan(state: &State, commands: &[Command], values: &ValueView) -> V
             describer.removed_parts.insert((grant, server));
         }
     }
-    changes.chunk_by(is_one_change).filter_map(|group| describer.change(group, values)).collect()
+    let mut effects = effects.into_iter();
+    let items = changes.chunk_by(is_one_change).filter_map(|group| {
+        let of_group = Vec::from_iter(effects.by_ref().take(group.len()));
+        let mut item = describer.change(group, values)?;
+        for SideEffects { lines, widens } in of_group {
+            item.details.extend(lines);
+            item.widens |= widens;
+        }
+        Some(item)
+    });
+    items.collect()
 }
 
 fn parsed(text: &str) -> Value {
@@ -256,6 +273,11 @@ impl Describer<'_> {
             TeamChange::Remove(name) => item(Remove, "team", name, Vec::new()),
             TeamChange::Move { objects, to } => {
                 item(Change, "teams", "", teams::describe::effects(self.state, objects, to))
+            }
+            TeamChange::Attach { policy, scopes } => {
+                let mut all = self.state.guardrails().remove(policy).unwrap_or_default();
+                all.extend(scopes.iter().cloned());
+                self.team(TeamChange::Guardrail { policy, scopes: &all })
             }
             TeamChange::Guardrail { policy, scopes } => {
                 let config =

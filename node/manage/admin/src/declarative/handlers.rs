@@ -15,14 +15,14 @@ use tokio::sync::OwnedSemaphorePermit;
 use tollbook_api::{CONFIGURATION_BYTES_MAX, ConfigurationApplied, PlanAction, PlanRequest};
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    CHANGE_SETS, ChangeKind, ChangeSet, KNOWN_VALUES, PlanOrigin, ProposedChange, RoleAssignment,
-    SetHolder,
+    CHANGE_SETS, ChangeSet, KNOWN_VALUES, PlanOrigin, ProposedChange, RoleAssignment, SetHolder,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::export;
 use super::plan::{self, PlanContext, PlannedChanges};
 use crate::change::{checks, submit};
+use crate::scope::ScopedReplica;
 use crate::sets::describe::ValueView;
 use crate::web::guard::{self, Actor};
 use crate::web::problem::{self, AdminApiError};
@@ -73,13 +73,21 @@ pub(crate) async fn on_copy<T: Send + 'static>(
     context: &AdminContext,
     work: impl FnOnce(&ClusterState) -> T + Send + 'static,
 ) -> Result<T, AdminApiError> {
+    on_replica(context, |replica| replica.read(work)).await
+}
+
+/// Like [`on_copy`], for work that chooses what it reads.
+pub(crate) async fn on_replica<T: Send + 'static>(
+    context: &AdminContext,
+    work: impl FnOnce(&ScopedReplica) -> T + Send + 'static,
+) -> Result<T, AdminApiError> {
     // One at a time, because a plan of all objects takes much memory.
     let turn = Arc::clone(&context.turns.planning).acquire_owned().await;
     respond::catch_up(context).await?;
     let replica = context.replica.clone();
     let on_copy = move || {
         let _turn = turn;
-        replica.read(work)
+        work(&replica)
     };
     respond::blocking(on_copy).await
 }
@@ -167,8 +175,13 @@ async fn planned(
         labels: context.gateway.labels_of_other_policies("").await,
         values,
     };
-    let mut planned =
-        on_copy(context, move |state| plan::plan(state, &plan_context, &request)).await??;
+    let plan = move |replica: &ScopedReplica| {
+        let scope = replica.effect_scope();
+        replica.read_with_whole(|state, whole| {
+            plan::plan(state, whole, scope, &plan_context, &request)
+        })
+    };
+    let mut planned = on_replica(context, plan).await??;
     if let Some(team) = context.replica.team() {
         let checked =
             context.replica.whole().read(|it| it.check_team_commands(team, &planned.commands));
@@ -206,7 +219,9 @@ async fn commit(
     }
     let origin = PlanOrigin { basis: planned.basis, source: source.unwrap_or_default() };
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
-    let proposed = submit::propose(context, ProposedChange::Set(set), ChangeKind::Change).await;
+    let read = planned.read.take();
+    let proposed =
+        submit::propose_plan(context, ProposedChange::Set(set), planned.kind, read).await;
     let (result, request) = proposed.map_err(|error| error.of_apply(&planned.issued))?;
     if request.is_some() {
         return Ok(request);

@@ -10,15 +10,16 @@ use tollbook_audit::hex;
 use tollbook_control::config::StdioSettings;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{Command, Micros, ServerId};
+use tollbook_state::command::{ChangeKind, Command, Micros, RELEASE_1_2, ServerId};
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
 
-use super::describe;
+use super::{basis, describe};
+use crate::change::effects::{self, EffectScope};
 use crate::change::keys::KeysNeeded;
 use crate::sets::describe::ValueView;
-use crate::settings;
 use crate::web::problem::AdminApiError;
+use crate::{guardrails, settings};
 
 /// The maximum number of errors in one response.
 pub(crate) const ERRORS_MAX: usize = 100;
@@ -48,6 +49,9 @@ pub(crate) struct PlannedChanges {
     pub(crate) commands: Vec<Command>,
     /// The digest of the configuration that was planned against.
     pub(crate) basis: [u8; 32],
+    /// The objects that `basis` covers. `None` for all, before cluster version 29.
+    pub(crate) read: Option<Vec<String>>,
+    pub(crate) kind: ChangeKind,
     pub(crate) issued: Vec<IssuedGrant>,
     pub(crate) keys: KeysNeeded,
     /// The SSO rules, if they change.
@@ -65,8 +69,11 @@ pub(crate) struct Planner<'a> {
     pub(crate) planned: PlannedChanges,
 }
 
+/// For a team, `state` is its view of `whole`.
 pub(crate) fn plan(
     state: &State,
+    whole: &State,
+    scope: EffectScope<'_>,
     context: &PlanContext,
     request: &PlanRequest,
 ) -> Result<PlannedChanges, AdminApiError> {
@@ -110,7 +117,10 @@ pub(crate) fn plan(
         if commands > limits::SET_COMMANDS {
             return Err(AdminApiError::PlanTooLarge(commands));
         }
-        planner.describe();
+        planner.describe(whole, scope);
+        planner.identify(whole);
+        planner.planned.kind =
+            guardrails::operations::change_kind(whole, &planner.planned.commands);
     }
     let count = planner.errors.len();
     if count > 0 {
@@ -122,17 +132,8 @@ pub(crate) fn plan(
 
 impl<'a> Planner<'a> {
     fn new(state: &'a State, context: &'a PlanContext, request: &'a PlanRequest) -> Self {
-        let (basis, wanted) = (state.configuration_digest(), &request.configuration);
-        let files = serde_json::to_vec(&(wanted, request.prune)).unwrap_or_default();
-        let mut id = Sha256::new_with_prefix(basis).chain_update(files);
-        // The basis leaves out shadows, which matter only to files that manage them.
-        for shadow in state.shadows().filter(|_| wanted.shadows.is_some()) {
-            id.update(&shadow.name);
-            id.update(shadow.digest.0);
-        }
-        let id = id.finalize();
         let plan = ConfigurationPlan {
-            id: hex(id.get(..ID_BYTES).unwrap_or_default()),
+            id: String::new(),
             changes: Vec::new(),
             unmanaged: Vec::new(),
             warnings: Vec::new(),
@@ -141,13 +142,15 @@ impl<'a> Planner<'a> {
             state,
             context,
             request,
-            wanted,
+            wanted: &request.configuration,
             server_ids: BTreeMap::new(),
             errors: Vec::new(),
             planned: PlannedChanges {
                 plan,
                 commands: Vec::new(),
-                basis,
+                basis: [0; 32],
+                read: None,
+                kind: ChangeKind::Change,
                 issued: Vec::new(),
                 keys: KeysNeeded::default(),
                 rules: None,
@@ -157,8 +160,10 @@ impl<'a> Planner<'a> {
 
     /// Describes the commands. A plan is never truncated, so a plan that is too large for a client
     /// is rejected.
-    fn describe(&mut self) {
-        let changes = describe::plan(self.state, &self.planned.commands, &self.context.values);
+    fn describe(&mut self, whole: &State, scope: EffectScope<'_>) {
+        let commands = &self.planned.commands;
+        let effects = effects::of_commands(whole, scope, commands);
+        let changes = describe::plan(self.state, commands, effects, &self.context.values);
         let bytes =
             changes.iter().map(|one| serde_json::to_vec(&one.lines()).map_or(0, |json| json.len()));
         if bytes.sum::<usize>() > PLAN_BYTES_MAX {
@@ -169,6 +174,21 @@ impl<'a> Planner<'a> {
             self.error(&["policies"], message);
         }
         self.planned.plan.changes = changes;
+    }
+
+    /// Gives the plan its basis and its ID.
+    fn identify(&mut self, whole: &State) {
+        let team = self.context.team.as_deref();
+        let read = (whole.version() >= RELEASE_1_2)
+            .then(|| basis::objects(whole, team, self.wanted, &self.planned.commands));
+        self.planned.basis = match &read {
+            Some(read) => whole.basis_of_plan(read),
+            None => self.state.configuration_digest(),
+        };
+        self.planned.read = read;
+        let files = serde_json::to_vec(&(self.wanted, self.request.prune)).unwrap_or_default();
+        let id = Sha256::new_with_prefix(self.planned.basis).chain_update(files).finalize();
+        self.planned.plan.id = hex(id.get(..ID_BYTES).unwrap_or_default());
     }
 
     pub(crate) fn actor(&self) -> String {

@@ -22,6 +22,9 @@ use crate::{AdminContext, credentials};
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
+    if context.replica.team().is_some() {
+        return respond::object(StatusCode::OK, &context.replica.whole().read(for_policies), None);
+    }
     let mut all = statuses(&context);
     if !all.is_empty() {
         for report in context.probe.ask_all().await.into_values() {
@@ -32,6 +35,25 @@ pub(crate) async fn list(
         }
     }
     respond::object(StatusCode::OK, &all, None)
+}
+
+/// The destinations that a team's approval rules can notify, with only their names and types.
+fn for_policies(state: &tollbook_state::State) -> Vec<DestinationStatus> {
+    let notified = state.destinations().filter(|one| one.settings.kind.is_webhook());
+    let named = notified.map(|one| DestinationStatus {
+        name: one.name.clone(),
+        settings: DestinationConfig {
+            url: None,
+            credential: None,
+            ca: None,
+            console_url: None,
+            ..operations::config(&one.settings)
+        },
+        next_record: None,
+        backlog: None,
+        error: None,
+    });
+    named.collect()
 }
 
 fn statuses(context: &AdminContext) -> Vec<DestinationStatus> {

@@ -23,6 +23,9 @@ impl Describer<'_> {
             GrantChange::Revoke { grant, .. } => {
                 item(Remove, "grant", &self.grant_name(&grant), Vec::new())
             }
+            GrantChange::EndRequested(grant) => {
+                item(Remove, "requested access of grant", &self.grant_name(&grant), Vec::new())
+            }
             GrantChange::Rotate(rotate) => self.rotation(rotate),
             GrantChange::Bind(grant, binding) => {
                 let old = self.state.binding(&grant).map(GrantBinding::from);

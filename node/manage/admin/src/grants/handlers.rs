@@ -19,7 +19,8 @@ use tollbook_control::config::read_duration;
 use tollbook_gate::aggregate::list_status;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    CONSOLE, ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange, ServerId,
+    CONSOLE, ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange,
+    RELEASE_1_2, ServerId, TeamCommand,
 };
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
@@ -289,6 +290,17 @@ async fn change_servers(
     }
 }
 
+pub(crate) async fn end_requested(change: NamedChange) -> Result<Response, AdminApiError> {
+    submit::check_version(&change.context, RELEASE_1_2)?;
+    let target =
+        change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
+    let (grant, held_to) = target.await?;
+    let end = TeamCommand::AccessEnd { actor: change.actor.0.clone(), grant }.into();
+    let revision = change.commit("end requested access of", &end, unknown, held_to).await?;
+    change.context.probe.wait_until_applied().await;
+    changed(change, &grant, revision)
+}
+
 /// Revokes a grant permanently. Safe to repeat.
 pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiError> {
     let target =
@@ -486,6 +498,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
         parent: parent.map(|parent| parent.label.clone()),
         binding: state.binding(&state.token_holder(grant).id).map(Into::into),
         issuer: state.token_holder(grant).issuer().map(str::to_owned),
+        requested_until: grant.requested().map(|access| times::time(access.until)),
     }
 }
 

@@ -113,7 +113,7 @@ fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
 fn accounts_near_a_limit(state: &ClusterState, now: Micros) -> BTreeSet<&Account> {
     let mut lowest = BTreeMap::<Window, BTreeMap<String, u64>>::new();
     for policy in state.policies() {
-        let namespace = Namespace::of_team(state.team_of_policy(&policy.name));
+        let namespace = Namespace::of_team(state.namespace_of_policy(&policy.name));
         for limit in &policy.limits {
             let of_window = lowest.entry(limit.window).or_default();
             let max = of_window.entry(namespace.counter(&limit.counter)).or_insert(limit.max);

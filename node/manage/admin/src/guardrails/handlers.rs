@@ -9,7 +9,9 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::GuardrailConfig;
-use tollbook_state::command::{GuardrailScope, RELEASE_1_1, TeamCommand};
+use tollbook_state::command::{
+    ChangeKind, Command, GuardrailScope, RELEASE_1_1, RELEASE_1_2, TeamCommand,
+};
 use tollbook_state::errors::TeamFault;
 
 use super::operations;
@@ -45,19 +47,47 @@ pub(super) async fn put(
     Path(policy): Path<String>,
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, RELEASE_1_1)?;
-    respond::catch_up(&context).await?;
-    let scopes = context.replica.read(|state| {
-        let stored = state.policy(&policy);
-        let stored = stored.ok_or_else(|| policies::operations::unknown(policy.clone()))?;
-        if state.team_of_policy(&policy).is_some() {
+    let scopes = checked_scopes(&context, &policy, &config).await?;
+    replace(&context, &admin, &policy, scopes).await
+}
+
+/// Two requests that attach a guardrail in different places can wait side by side.
+pub(super) async fn attach(
+    State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
+    Path(policy): Path<String>,
+    JsonBody(config): JsonBody<GuardrailConfig>,
+) -> Result<Response, AdminApiError> {
+    let scopes = checked_scopes(&context, &policy, &config).await?;
+    let (stored, version) =
+        context.replica.read(|state| (state.guardrails().remove(&*policy), state.version()));
+    let all = stored.into_iter().flatten().chain(scopes.iter().cloned()).collect();
+    if version < RELEASE_1_2 {
+        return replace(&context, &admin, &policy, all).await;
+    }
+    let actor = admin.0.clone();
+    let name = policy.clone();
+    let attach = TeamCommand::GuardrailAttach { actor, policy: name, scopes };
+    commit(&context, &admin, &policy, &all, attach.into()).await
+}
+
+async fn checked_scopes(
+    context: &AdminContext,
+    policy: &str,
+    config: &GuardrailConfig,
+) -> Result<BTreeSet<GuardrailScope>, AdminApiError> {
+    submit::check_version(context, RELEASE_1_1)?;
+    respond::catch_up(context).await?;
+    context.replica.read(|state| {
+        let stored = state.policy(policy);
+        let stored = stored.ok_or_else(|| policies::operations::unknown(policy.to_owned()))?;
+        if state.team_of_policy(policy).is_some() {
             return Err(AdminApiError::TeamRule(TeamFault::TeamGuardrail));
         }
-        operations::check_policy(&policy, &stored.text)?;
+        operations::check_policy(policy, &stored.text)?;
         config.teams.iter().try_for_each(|team| teams::operations::check_exists(state, team))?;
-        operations::scopes(&config, |name| Ok(servers::operations::find(state, name)?.id))
-    })?;
-    commit(&context, &admin, &policy, scopes).await
+        operations::scopes(config, |name| Ok(servers::operations::find(state, name)?.id))
+    })
 }
 
 pub(super) async fn remove(
@@ -67,22 +97,40 @@ pub(super) async fn remove(
 ) -> Result<Response, AdminApiError> {
     submit::check_version(&context, RELEASE_1_1)?;
     respond::catch_up(&context).await?;
-    commit(&context, &admin, &policy, BTreeSet::new()).await
+    replace(&context, &admin, &policy, BTreeSet::new()).await
 }
 
-async fn commit(
+async fn replace(
     context: &AdminContext,
     admin: &Actor,
     policy: &str,
     scopes: BTreeSet<GuardrailScope>,
 ) -> Result<Response, AdminApiError> {
+    let actor = admin.0.clone();
+    let put = TeamCommand::GuardrailPut { actor, policy: policy.into(), scopes: scopes.clone() };
+    commit(context, admin, policy, &scopes, put.into()).await
+}
+
+/// `scopes` are all places where the guardrail applies after the command.
+async fn commit(
+    context: &AdminContext,
+    admin: &Actor,
+    policy: &str,
+    scopes: &BTreeSet<GuardrailScope>,
+    command: Command,
+) -> Result<Response, AdminApiError> {
     let (shown, detaches) = context
         .replica
-        .read(|state| (operations::shown(state, policy, &scopes), state.detaches(policy, &scopes)));
+        .read(|state| (operations::shown(state, policy, scopes), state.detaches(policy, scopes)));
     let shown = shown?;
     let title = format!("{} guardrail {policy}", if detaches { "detach" } else { "attach" });
-    let put = TeamCommand::GuardrailPut { actor: admin.0.clone(), policy: policy.into(), scopes };
-    let result = submit::commit(context, admin, title, &put.into()).await;
+    let commands = std::slice::from_ref(&command);
+    let kind = context.replica.read(|state| operations::change_kind(state, commands));
+    let result = if kind == ChangeKind::Change {
+        submit::commit(context, admin, title, &command).await
+    } else {
+        submit::commit_as(context, admin, title, commands, kind).await
+    };
     let result = result.map_err(|error| error.with_warnings(&shown.warnings))?;
     problem::put(result, policy, policies::operations::unknown, None)?;
     context.probe.wait_until_applied().await;

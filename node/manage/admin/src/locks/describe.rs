@@ -26,6 +26,8 @@ pub(crate) fn change(state: &State, command: &LockCommand) -> PlanItem {
             let details = [vec![format!("new expiry: {}", end(until))], terms(id)].concat();
             item(Change, "lock", &id.to_string(), details)
         }
-        LockCommand::Add { .. } | LockCommand::BreakGlass { .. } => unknown(),
+        LockCommand::Add { .. }
+        | LockCommand::AddForName { .. }
+        | LockCommand::BreakGlass { .. } => unknown(),
     }
 }

@@ -52,7 +52,10 @@ pub(super) async fn add(
     checks::reason(&new.reason)?;
     respond::catch_up(&context).await?;
     let is_of_team = context.replica.team().is_some();
-    let target = context.replica.read(|state| operations::target(state, &new, is_of_team))?;
+    let (target, unseen) = context.replica.read(|state| {
+        let unseen = operations::unseen_user(state, &new)?.map(str::to_owned);
+        Ok::<_, AdminApiError>((operations::target(state, &new, is_of_team)?, unseen))
+    })?;
     let now = respond::now(&context);
     let mut until = operations::end(new.duration.as_deref().unwrap_or("forever"), now)?;
     let mut source = LockSource::Administrator;
@@ -70,7 +73,11 @@ pub(super) async fn add(
         until,
     };
     let lock = StoredLock { terms: terms.clone(), placed: now };
-    problem::done(context.replica.commit(&LockCommand::Add { actor, terms }.into()).await?)?;
+    let add = match unseen {
+        Some(user) => LockCommand::AddForName { actor, terms, user },
+        None => LockCommand::Add { actor, terms },
+    };
+    problem::done(context.replica.commit(&add.into()).await?)?;
     let shown = context
         .replica
         .read(|state| operations::shown(state, state.lock(lock.terms.id).unwrap_or(&lock)));

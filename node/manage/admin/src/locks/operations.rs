@@ -9,13 +9,15 @@ use tollbook_api::{LockInfo, NewLock};
 use tollbook_base::suggest::nearest;
 use tollbook_base::times;
 use tollbook_base::units::read_duration;
-use tollbook_state::command::{GrantId, LOCKS, LockId, LockTarget, Micros, ServerId, UserId};
+use tollbook_state::command::{
+    GrantId, LOCKS, LockId, LockTarget, Micros, RELEASE_1_2, ServerId, UserId,
+};
 use tollbook_state::{State, StoredLock, limits};
 
 use crate::change::checks::{self, shortened};
-use crate::grants;
 use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
+use crate::{grants, users};
 
 /// The longest lock with an end: ten years.
 const DURATION_MAX: Duration = Duration::from_hours(3653 * 24);
@@ -38,6 +40,25 @@ fn unknown<'a>(
     AdminApiError::Lock(format!("no {what} is named `{}`; {advice}", shortened(name)))
 }
 
+/// The name in a lock for a user who has not signed in yet: a provisioned one, or with `unlisted`
+/// any. A team does not see which users exist, so `state` is its view.
+pub(super) fn unseen_user<'a>(
+    state: &State,
+    new: &'a NewLock,
+) -> Result<Option<&'a str>, AdminApiError> {
+    let is_unseen = |name: &&str| {
+        state.users_ever_named(name).is_empty()
+            && (new.unlisted || state.scim_user_for(name).is_some())
+    };
+    let name = new.user.as_deref().filter(is_unseen);
+    if name.is_some() {
+        checks::version(state, RELEASE_1_2)?;
+        checks::user(state, name)?;
+    }
+    Ok(name)
+}
+
+/// The target lacks an [`unseen_user`].
 pub(super) fn target(
     state: &State,
     new: &NewLock,
@@ -53,10 +74,19 @@ pub(super) fn target(
         (true, true) => return invalid("a lock on all calls takes no other selector"),
         (false, true) | (true, false) => {}
     }
+    let is_unseen = unseen_user(state, new)?.is_some();
+    if is_unseen && new.grant.is_some() {
+        return invalid("the grant belongs to another user, so the lock would stop nothing");
+    }
     let mut target = LockTarget {
         server: new.server.as_deref().map(|name| server(state, name)).transpose()?,
         tool: None,
-        user: new.user.as_deref().map(|name| user(state, name)).transpose()?,
+        user: new
+            .user
+            .as_deref()
+            .filter(|_| !is_unseen)
+            .map(|name| user(state, name))
+            .transpose()?,
         grant: new.grant.as_deref().map(|name| grant(state, name)).transpose()?,
     };
     let servers = servers_of(state, &target)?;
@@ -80,7 +110,18 @@ fn server(state: &State, name: &str) -> Result<ServerId, AdminApiError> {
 fn user(state: &State, name: &str) -> Result<UserId, AdminApiError> {
     let known = || state.users().flat_map(|user| &user.names).map(|it| &**it);
     let found = state.select_user(name).map(|user| user.id);
-    found.map_err(|_former_holders| unknown("user", name, known(), "user list"))
+    found.map_err(|former_holders| {
+        if !former_holders.is_empty() {
+            return users::operations::not_selected(name, &former_holders);
+        }
+        let near =
+            nearest(name, known()).map(|near| format!("did you mean `{}`? ", shortened(near)));
+        AdminApiError::Lock(format!(
+            "no user is named `{}`; {}to lock a user who has not signed in yet, pass `--unlisted`",
+            shortened(name),
+            near.unwrap_or_default()
+        ))
+    })
 }
 
 fn grant(state: &State, name: &str) -> Result<GrantId, AdminApiError> {

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{PlanItem, PolicyDifference};
 use tollbook_base::text::escape_line;
-use tollbook_state::State;
 use tollbook_state::catalog::{GivenPolicies, PolicyChange, StateChange};
-use tollbook_state::command::{PolicyDigest, PolicyPut};
+use tollbook_state::command::PolicyPut;
+use tollbook_state::{State, policies_in};
 
 use super::operations;
 use crate::declarative::items::item;
@@ -43,7 +43,7 @@ impl<'a> PolicyTexts<'a> {
     pub(crate) fn put(&self, put: &PolicyPut) -> PlanItem {
         let active = operations::active(self.state, &put.name);
         let action = if active.is_some() { Change } else { Add };
-        let (differences, _) = operations::compare(active, &put.text);
+        let differences = operations::compare(active.as_deref(), &put.text);
         let is_safe = |direction: &str| ["tightens", "neutral"].contains(&direction);
         let widens = differences.iter().any(|one| !is_safe(&one.direction));
         // The differences of a new policy would only repeat its text.
@@ -67,7 +67,7 @@ impl<'a> PolicyTexts<'a> {
             PolicyChange::Put(put) => self.put(put),
             PolicyChange::Remove(name) => self.removal(name),
             PolicyChange::PutShadow { name, text } => {
-                let (differences, _) = operations::compare(self.afterwards(name), text);
+                let differences = operations::compare(self.afterwards(name).as_deref(), text);
                 let action = self.state.shadow(name).map_or(Add, |_| Change);
                 PlanItem {
                     widens: false,
@@ -81,14 +81,14 @@ impl<'a> PolicyTexts<'a> {
 
     /// Adds the text that a policy has after the plan.
     pub(crate) fn attach(&self, item: &mut PlanItem, name: &str) {
-        self.once(item, format!("policy {name}"), || Some(formatted(&self.afterwards(name)?.1)));
+        self.once(item, format!("policy {name}"), || Some(formatted(&self.afterwards(name)?)));
     }
 
     /// Adds what changes for a grant that moves from one policy to another.
     pub(crate) fn attach_differences(&self, item: &mut PlanItem, old: &str, new: &str) {
         self.once(item, format!("differences from policy {old} to {new}"), || {
             let active = operations::active(self.state, old);
-            let (differences, _) = operations::compare(active, &self.afterwards(new)?.1);
+            let differences = operations::compare(active.as_deref(), &self.afterwards(new)?);
             let all = lines(&differences);
             let all = all.iter().map(|line| escape_line(line));
             Some(Vec::from_iter(all).join("\n")).filter(|text| !text.is_empty())
@@ -101,28 +101,20 @@ impl<'a> PolicyTexts<'a> {
         }
     }
 
-    fn afterwards(&self, name: &str) -> Option<(PolicyDigest, String)> {
-        let planned = self.planned.get(name).map(|put| (put.digest, put.text.clone()));
+    fn afterwards(&self, name: &str) -> Option<String> {
+        let planned = self.planned.get(name).map(|put| put.text.clone());
         planned.or_else(|| operations::active(self.state, name))
     }
 }
 
 /// The policies that a change gives to a grant or to users.
 pub(crate) fn given_by(change: StateChange<'_>) -> BTreeSet<String> {
-    match change.given_policies() {
-        Some(GivenPolicies::Named(name)) => BTreeSet::from([name.to_owned()]),
-        Some(GivenPolicies::InSsoRules(text)) => sso_policies(text),
-        Some(GivenPolicies::InTeamRules(rules)) => {
-            sso_policies(&format!(r#"{{"grants":{rules}}}"#))
-        }
-        None => BTreeSet::new(),
-    }
+    change.given_policies().map(policies_in).unwrap_or_default()
 }
 
 /// The policies that SSO rules give to users. The rules were checked when they were submitted.
 pub(crate) fn sso_policies(rules: &str) -> BTreeSet<String> {
-    let grants = crate::servers::hooks::sso_grants(rules).into_iter();
-    grants.map(|(_, policy)| policy).collect()
+    policies_in(GivenPolicies::InSsoRules(rules))
 }
 
 /// Formats a policy like `tollbook policy fmt`. A text too large for the formatter is unchanged.

@@ -16,7 +16,7 @@ use tollbook_control::payload::Decryptor;
 use tollbook_control::replay::ReplayJob;
 use tollbook_control::replay::ReplaySubject;
 
-use super::handlers;
+use super::{handlers, operations};
 use crate::AdminContext;
 use crate::audit::evidence;
 use crate::web::guard::Actor;
@@ -49,9 +49,12 @@ pub(crate) async fn check(
     request: Request,
 ) -> Result<Response, AdminApiError> {
     let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
-    let (differences, kind) = handlers::compare(&context, &put).await?;
-    let waits = context.replica.read(|state| state.needs_two_person_approval(&name, kind));
+    let differences = handlers::compare(&context, &put).await?;
     let warnings = super::approvers::warnings_for(&context, &policy, &put.text);
+    let replica = context.replica.clone();
+    let classify = move || replica.read(|state| operations::change_kind(state, &put));
+    let kind = respond::blocking(classify).await?;
+    let waits = context.replica.read(|state| state.needs_two_person_approval(&name, kind));
     respond::object(StatusCode::OK, &DraftChecked { warnings, differences, waits }, None)
 }
 

@@ -85,10 +85,10 @@ pub(crate) async fn read(
 pub(crate) async fn compare(
     context: &AdminContext,
     put: &PolicyPut,
-) -> Result<(Vec<PolicyDifference>, ChangeKind), AdminApiError> {
+) -> Result<Vec<PolicyDifference>, AdminApiError> {
     let active = context.replica.read(|state| operations::active(state, &put.name));
     let draft = put.text.clone();
-    respond::blocking(move || operations::compare(active, &draft)).await
+    respond::blocking(move || operations::compare(active.as_deref(), &draft)).await
 }
 
 async fn put(

@@ -1,16 +1,18 @@
 //! Operations on policies.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_api::{Finding, PolicyDifference};
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
-use tollbook_policy::{LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts};
+use tollbook_policy::{
+    LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts, redacts_before_check,
+};
 use tollbook_state::State;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyDigest, PolicyPut,
-    RELEASE_1_1, SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyPut, RELEASE_1_1,
+    SHADOWS, TOOL_CONTROL, TwoPersonMode,
 };
 
 use crate::change::checks;
@@ -67,47 +69,53 @@ pub(crate) fn put_by(command: &Command) -> Option<&PolicyPut> {
     StateChange::of(command).policy_put()
 }
 
-/// The digest and the text of a policy's active revision.
-pub(crate) fn active(state: &State, name: &str) -> Option<(PolicyDigest, String)> {
-    state.policy(name).map(|old| (old.digest, old.text.clone()))
+/// The text of a policy's active revision.
+pub(crate) fn active(state: &State, name: &str) -> Option<String> {
+    state.policy(name).map(|old| old.text.clone())
 }
 
-/// Compares a draft with the active revision. The draft counts as stricter if it tightens
-/// something, all other differences are neutral, and it does not change what the audit log records.
-pub(crate) fn compare(
-    active: Option<(PolicyDigest, String)>,
-    draft: &str,
-) -> (Vec<PolicyDifference>, ChangeKind) {
-    let (digest, old) = active.unzip();
-    let [old, new] = [old.as_deref().unwrap_or(NOTHING_ALLOWED), draft].map(parsed);
+/// The differences between the active revision, if there is one, and a draft.
+pub(crate) fn compare(old: Option<&str>, draft: &str) -> Vec<PolicyDifference> {
+    let [old, new] = [old.unwrap_or(NOTHING_ALLOWED), draft].map(parsed);
     let both = old.as_ref().zip(new.as_ref());
     let changes = both.map_or_else(Vec::new, |(old, new)| diff(old.root(), new.root()));
-    let is_stricter = both.is_some_and(|(old, new)| is_stricter(old.root(), new.root()));
     let shown = changes.into_iter().map(|one| PolicyDifference {
         direction: one.direction.name().to_owned(),
         tool: one.tool,
         pointer: one.new,
         text: one.text,
     });
-    let kind = digest.filter(|_| is_stricter);
-    (shown.collect(), kind.map_or(ChangeKind::Change, ChangeKind::Tightening))
+    shown.collect()
 }
 
 /// Classifies a new revision for two-person approval. Parsing takes milliseconds.
 pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
-    let Some((digest, old)) = active(state, &put.name) else {
+    let Some((digest, old)) = state.policy(&put.name).map(|it| (it.digest, &it.text)) else {
         return ChangeKind::Change;
     };
-    if state.two_person() != TwoPersonMode::Everything || state.version() < LOCKS {
-        return compare(Some((digest, old)), &put.text).1;
-    }
-    let named = parsed(&old).zip(parsed(&put.text));
-    let named = named.and_then(|(old, new)| only_restricts(old.root(), new.root()));
+    let Some((old, new)) = parsed(old).zip(parsed(&put.text)) else {
+        return ChangeKind::Change;
+    };
     // SSO rules create grants without approval, for any server that they name.
     let is_of_sso = state.sso_rule_targets().any(|(_, policy)| policy == put.name);
     let grants = state.grants_with_policy(&put.name);
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
     servers.extend(state.servers().map(|server| server.id).filter(|_| is_of_sso));
+    // A guardrail's check gets a result after a central policy's redactions, and before a team's.
+    let is_central = state.team_of_policy(&put.name).is_none();
+    let guardrails = servers.iter().filter(|_| is_central).flat_map(|id| state.guardrails_on(*id));
+    let guardrails = BTreeMap::from_iter(guardrails.map(|it| (&it.name, &it.text)));
+    let hides_from = |text: &&String| {
+        parsed(text).is_none_or(|it| redacts_before_check(Some(old.root()), new.root(), it.root()))
+    };
+    if guardrails.values().any(hides_from) {
+        return ChangeKind::Change;
+    }
+    if state.two_person() != TwoPersonMode::Everything || state.version() < LOCKS {
+        let is_stricter = is_stricter(old.root(), new.root());
+        return if is_stricter { ChangeKind::Tightening(digest) } else { ChangeKind::Change };
+    }
+    let named = only_restricts(old.root(), new.root());
     let is_listed = |tool: &String| servers.iter().all(|id| state.tool(*id, tool).is_some());
     if named.is_some_and(|tools| tools.iter().all(is_listed)) {
         ChangeKind::Restricting(digest)
@@ -116,7 +124,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     }
 }
 
-fn parsed(text: &str) -> Option<Json> {
+pub(crate) fn parsed(text: &str) -> Option<Json> {
     parse(text.trim_start_matches('\u{feff}').to_owned(), &ProfileLimits::CALL).ok()
 }
 

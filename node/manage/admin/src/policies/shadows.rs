@@ -46,7 +46,7 @@ async fn shown(context: &AdminContext, name: &str) -> Result<Shadow, AdminApiErr
     let label = context.replica.read(|state| state.shown_actor(&shadow.author));
     respond::blocking(move || Shadow {
         outdated,
-        differences: operations::compare(active, &shadow.text).0,
+        differences: operations::compare(active.as_deref(), &shadow.text),
         name: shadow.name,
         digest: hex(&shadow.digest.0),
         author: shadow.author,

@@ -62,18 +62,23 @@ fn foreign_credentials(state: &State, put: &ServerPut) -> Vec<String> {
     let of_new = teams.find(|team| is_name_of_team(team, &put.name));
     let own =
         if state.server(&put.server).is_some() { state.team_of_server(put.server) } else { of_new };
-    let Ok(route) = Route::new(&put.upstream) else {
-        return Vec::new();
-    };
-    let warning = |reference: &Reference| {
-        let name = matches!(reference, Reference::Stored(_)).then(|| reference.name())?;
-        state.credential(None, name)?;
-        let team = state.team_of(&TeamObject::Credential(name.to_owned()));
+    let warning = |name: String| {
+        let team = state.team_of(&TeamObject::Credential(name.clone()));
         let holder =
             team.map_or_else(|| "is central".to_owned(), |it| format!("belongs to team `{it}`"));
         (team != own).then(|| format!("the server gets the credential `{name}`, which {holder}"))
     };
-    route.references().filter_map(warning).collect()
+    stored_credentials(state, &put.upstream).into_iter().filter_map(warning).collect()
+}
+
+/// The names of the shared credentials that a server gets.
+pub(crate) fn stored_credentials(state: &State, upstream: &Upstream) -> Vec<String> {
+    let Ok(route) = Route::new(upstream) else {
+        return Vec::new();
+    };
+    let stored = route.references().filter(|it| matches!(it, Reference::Stored(_)));
+    let names = stored.map(Reference::name).filter(|name| state.credential(None, name).is_some());
+    names.map(str::to_owned).collect()
 }
 
 /// A plan shows an absent field as `(none)`, which for a sandbox limit would say the opposite.

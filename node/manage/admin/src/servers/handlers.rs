@@ -75,9 +75,10 @@ pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiErro
         let server = find(state, name)?;
         Ok(((server.id, shown(&change.context, state, server)), server.revision))
     });
-    let ((id, server), held_to) = target.await?;
+    let ((id, mut server), held_to) = target.await?;
     let remove =
         Command::ServerRemove { actor: change.actor.0.clone(), server: id, expected: held_to };
+    server.warnings = crate::change::effects::of_command(&change.context, &remove);
     change.commit("remove server", &remove, unknown, held_to).await?;
     respond::object(StatusCode::OK, &server, None)
 }

@@ -41,6 +41,8 @@ pub(crate) async fn show(
         redirect: context.broker.url("/signed-in"),
         rules: serde_json::from_value(document.unwrap_or_default())
             .map_err(|_| AdminApiError::Internal)?,
+        team_groups: team
+            .and_then(|team| context.replica.read(|it| Some(it.groups_of_team(team)?.to_vec()))),
         team_grants: parts.map(|(_, of_teams)| of_teams).unwrap_or_default(),
     };
     respond::object(StatusCode::OK, &shown, Some(row.revision))
@@ -59,7 +61,8 @@ pub(crate) async fn apply(
     respond::catch_up(&context).await?;
     let (put, rules) = context.replica.read(|state| {
         let (put, rules) = operations::put(state, (&admin.0, context.replica.team()), text)?;
-        let mut teams = rules.roles.iter().filter_map(|rule| rule.team.as_deref());
+        let limited = rules.team_groups.iter().flatten().map(|(team, _)| &**team);
+        let mut teams = rules.roles.iter().filter_map(|rule| rule.team.as_deref()).chain(limited);
         teams.try_for_each(|team| crate::teams::operations::check_exists(state, team))?;
         let limits = rules.roles.iter().flat_map(|rule| rule.servers.iter().flatten());
         for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
@@ -119,19 +122,25 @@ pub(crate) async fn list(
 ) -> Result<Response, AdminApiError> {
     let now = respond::now(&context);
     let after = SignInId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
-    paging::respond(&context, |state| {
+    // A team's view has no sign-ins, because one for all servers belongs to no team.
+    let whole = context.replica.unscoped().copy();
+    let team = context.replica.team();
+    paging::respond(&context, |view| {
         let key = |one: &&SignIn| String::from_utf8_lossy(&one.id.0).into_owned();
         let show = |one: &&SignIn| {
-            let owner = state.grant(&one.grant)?.owner.as_ref()?;
-            let is_wanted = now < one.ends && asked.page.finds([owner, &one.client_name]);
-            is_wanted.then(|| shown(state, one))?
+            let grant = whole.grant(&one.grant)?;
+            let mut parts = whole.parts_of(grant);
+            let is_wanted = now < one.ends
+                && (team.is_none() || parts.any(|(_, part)| view.server(&part.server).is_some()))
+                && asked.page.finds([grant.owner.as_ref()?, &one.client_name]);
+            is_wanted.then(|| shown(&whole, one))?
         };
         let Some(owner) = &asked.owner else {
-            return asked.page.list(state.sign_ins_after(after), key, show);
+            return asked.page.list(whole.sign_ins_after(after), key, show);
         };
-        let grants = state.grants_of_owner(owner);
+        let grants = whole.grants_of_owner(owner);
         let mut theirs =
-            Vec::from_iter(grants.flat_map(|grant| state.sign_ins_of_grant_after(grant.id, after)));
+            Vec::from_iter(grants.flat_map(|grant| whole.sign_ins_of_grant_after(grant.id, after)));
         theirs.sort_unstable_by_key(|one| one.id);
         asked.page.list(theirs.into_iter(), key, show)
     })

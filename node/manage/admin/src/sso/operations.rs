@@ -11,6 +11,7 @@ use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{Command, OAuthCommand};
 
 use crate::change::checks;
+use crate::teams::operations::listed;
 use crate::web::problem::AdminApiError;
 
 /// Validates an SSO rules document. The caller must check that its servers and policies exist.
@@ -48,8 +49,26 @@ fn put_for_team(
     let rules =
         Rules::of_grants(&grants, stored.pointer("/provider/groups").unwrap_or(&Value::Null))?;
     check_untagged(&rules)?;
+    check_groups(view, team, &rules)?;
     let (actor, team) = (actor.to_owned(), team.to_owned());
     Ok((TeamCommand::SsoRulesPut { actor, team, rules: grants.to_string() }.into(), rules))
+}
+
+/// The state machine leaves out every user who is in none of the team's groups. This explains why
+/// a rule would not do what it says.
+fn check_groups(view: &State, team: &str, rules: &Rules) -> Result<(), AdminApiError> {
+    let Some(limit) = view.groups_of_team(team) else {
+        return Ok(());
+    };
+    let mut named = rules.grants.iter().flat_map(|rule| rule.groups.iter().flatten());
+    named.find(|group| !limit.contains(group)).map_or(Ok(()), |group| {
+        Err(AdminApiError::Team(format!(
+            "team `{team}` may give access only to the groups [{}], and not to `{}`; a central \
+             administrator can change `team_groups` in the SSO rules",
+            listed(limit.iter().map(String::as_str)),
+            checks::shortened(group)
+        )))
+    })
 }
 
 fn check_untagged(rules: &Rules) -> Result<(), AdminApiError> {

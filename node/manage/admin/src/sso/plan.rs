@@ -39,6 +39,9 @@ impl Planner<'_> {
                 self.server(&["sso", "roles", &at.to_string(), "servers"], server);
             }
         }
+        for (team, _) in rules.team_groups.iter().flatten() {
+            self.team(&["sso", "team_groups", team], team);
+        }
         if stored.map(|it| it.to_string()) != Some(wanted.to_string()) {
             let url = self.context.sso_url.as_ref().ok_or(AdminApiError::SsoOff);
             self.at(&["sso"], url);

@@ -1,7 +1,7 @@
 //! Says what a change of teams affects.
 
 use tollbook_state::State;
-use tollbook_state::command::{GuardrailScope, ServerId, TeamObject};
+use tollbook_state::command::{GuardrailScope, RELEASE_1_2, ServerId, TeamObject};
 
 use super::operations::listed;
 use crate::servers;
@@ -10,14 +10,14 @@ pub(crate) fn holder(team: Option<&str>) -> String {
     team.map_or_else(|| "central administration".to_owned(), |team| format!("team {team}"))
 }
 
-/// One line for each object, and one for each consequence of its move.
+/// One line for each object, and one for each consequence of its move that changes no row.
 pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -> Vec<String> {
     let mut lines = Vec::new();
     for object in objects {
         let (name, from) = (state.object_name(object).unwrap_or_default(), state.team_of(object));
         let (kind, more) = match object {
-            TeamObject::Server(id) => ("server", of_server(state, *id, (from, to))),
-            TeamObject::Policy(_) => ("policy", of_policy(state, &name)),
+            TeamObject::Server(id) => ("server", of_server(state, *id, objects, (from, to))),
+            TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects)),
             TeamObject::Credential(_) => {
                 ("credential", servers::describe::credential_uses(state, &name, None))
             }
@@ -33,7 +33,12 @@ pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -
     lines
 }
 
-fn of_server(state: &State, id: ServerId, (from, to): (Option<&str>, Option<&str>)) -> Vec<String> {
+fn of_server(
+    state: &State,
+    id: ServerId,
+    moved: &[TeamObject],
+    (from, to): (Option<&str>, Option<&str>),
+) -> Vec<String> {
     let active = state.grants_on(id).filter(|grant| grant.revoked_at.is_none());
     let mut names = Vec::from_iter(active.map(|grant| &*grant.label));
     names.sort_unstable();
@@ -46,28 +51,44 @@ fn of_server(state: &State, id: ServerId, (from, to): (Option<&str>, Option<&str
     lines.extend(
         from.map(|team| format!("team {team} loses its calls, and its SSO rules for it stop")),
     );
+    let present = state.guardrails_on(id);
+    let of_team = to.map(|team| GuardrailScope::Team(team.to_owned()));
     for (policy, scopes) in state.guardrails() {
-        let applies = |team: Option<&str>| {
-            let own = team.map(|team| GuardrailScope::Team(team.to_owned()));
-            let mut all = [GuardrailScope::All, GuardrailScope::Server(id)].into_iter().chain(own);
-            all.any(|scope| scopes.contains(&scope))
-        };
-        match (applies(from), applies(to)) {
-            (true, false) => lines.push(format!("guardrail {policy} no longer applies")),
-            (false, true) => lines.push(format!("guardrail {policy} applies")),
-            (true, true) | (false, false) => {}
+        let is_new = present.iter().all(|it| it.name != policy);
+        if is_new && of_team.as_ref().is_some_and(|scope| scopes.contains(scope)) {
+            lines.push(format!("guardrail {policy} applies"));
         }
+    }
+    let upstream = state.server(&id).map(|server| &server.upstream);
+    for name in upstream.into_iter().flat_map(|it| servers::describe::stored_credentials(state, it))
+    {
+        let credential = TeamObject::Credential(name.clone());
+        let team = state.team_of(&credential).filter(|_| !moved.contains(&credential));
+        lines.extend(team.filter(|team| Some(*team) != to).map(|team| {
+            format!("it still gets the credential {name}, which team {team} can change or remove")
+        }));
     }
     lines
 }
 
-fn of_policy(state: &State, name: &str) -> Vec<String> {
+fn of_policy(state: &State, name: &str, moved: &[TeamObject]) -> Vec<String> {
     let Some(policy) = state.policy(name) else {
         return Vec::new();
     };
     let ruled = state.sso_rule_targets().filter(|(_, of)| *of == name).map(|(server, _)| server);
     let ruled = listed(ruled);
+    let marks = state.marks_of_policy(name);
+    let left = state.policies().filter(|other| {
+        !marks.is_empty()
+            && state.team_of_policy(&other.name) == state.team_of_policy(name)
+            && !moved.contains(&TeamObject::Policy(other.name.clone()))
+            && state.marks_of_policy(&other.name).iter().any(|mark| marks.contains(mark))
+    });
+    let left = listed(left.map(|other| &*other.name));
     let lines = [
+        (!marks.is_empty() && state.version() < RELEASE_1_2)
+            .then(|| "it no longer finds its marks, because a node is not upgraded yet".to_owned()),
+        (!left.is_empty()).then(|| format!("it no longer shares new marks with {left}")),
         (!policy.limits.is_empty()).then(|| "its counters begin at 0".to_owned()),
         policy.text.contains("\"sets\"").then(|| "it uses other sets of known values".to_owned()),
         (!ruled.is_empty()).then(|| {

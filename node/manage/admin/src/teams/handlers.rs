@@ -12,7 +12,7 @@ use tollbook_state::command::TeamCommand;
 
 use super::{describe, operations};
 use crate::AdminContext;
-use crate::change::submit;
+use crate::change::{effects, submit};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
@@ -43,11 +43,12 @@ pub(super) async fn remove(
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let team = shown(&context, &name)?;
+    let mut team = shown(&context, &name)?;
     context.replica.read(|state| operations::check_empty(state, &name))?;
     let title = format!("remove team {name}");
-    let command = TeamCommand::Remove { actor: admin.0.clone(), name };
-    problem::done(submit::commit(&context, &admin, title, &command.into()).await?)?;
+    let command = TeamCommand::Remove { actor: admin.0.clone(), name }.into();
+    team.warnings = effects::of_command(&context, &command);
+    problem::done(submit::commit(&context, &admin, title, &command).await?)?;
     respond::object(StatusCode::OK, &team, None)
 }
 
@@ -57,15 +58,16 @@ pub(super) async fn move_objects(
     JsonBody(asked): JsonBody<TeamMove>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let (objects, effects) = context.replica.read(|state| {
+    let (objects, mut effects) = context.replica.read(|state| {
         let objects = operations::objects_to_move(state, &asked)?;
         let effects = describe::effects(state, &objects, asked.to.as_deref());
         Ok::<_, AdminApiError>((objects, effects))
     })?;
+    let title = format!("move objects to {}", describe::holder(asked.to.as_deref()));
+    let command = TeamCommand::Move { actor: admin.0.clone(), objects, to: asked.to }.into();
+    effects.extend(effects::of_command(&context, &command));
     if asked.sure {
-        let title = format!("move objects to {}", describe::holder(asked.to.as_deref()));
-        let command = TeamCommand::Move { actor: admin.0.clone(), objects, to: asked.to };
-        let result = submit::commit(&context, &admin, title, &command.into()).await?;
+        let result = submit::commit(&context, &admin, title, &command).await?;
         problem::put(result, "", |_| AdminApiError::Conflict { revision: 0 }, None)?;
         context.probe.wait_until_applied().await;
     }

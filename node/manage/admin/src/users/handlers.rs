@@ -144,7 +144,8 @@ pub(crate) async fn remove(
     };
     let (grants, credentials) = context.replica.read(|state| count(state, &names));
     let has_account = context.replica.read(|state| {
-        state.sso_user(&name).is_some_and(|known| !known.removed)
+        let is_provisioned = || state.scim_user_for(&name).is_some();
+        state.sso_user(&name).map_or_else(is_provisioned, |known| !known.removed)
             || state.role_assignment_of(&name).is_some()
     });
     if grants + credentials == 0 && !has_account {

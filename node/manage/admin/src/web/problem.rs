@@ -358,6 +358,16 @@ pub(crate) enum AdminApiError {
     )]
     PlanOutdated,
     #[error(
+        "the request is void, because these have changed since it was proposed: {0}; propose it \
+         again"
+    )]
+    RequestOutdated(String),
+    #[error(
+        "the request is for {asked}, but the SSO rules now offer this access for at most `{max}`; \
+         reject it, and have the user ask again"
+    )]
+    AccessTooLong { asked: String, max: String },
+    #[error(
         "the plan has {0} changes, and one apply can have {SET_COMMANDS}; apply some of the files \
          first, without `--prune`"
     )]

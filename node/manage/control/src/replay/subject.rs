@@ -11,6 +11,7 @@ use tollbook_state::State;
 pub struct ReplaySubject {
     pub(super) name: String,
     pub(super) team: Option<String>,
+    team_namespace: Option<String>,
     pub(super) is_guardrail: bool,
     /// For a team's policy, the IDs of the team's servers. The name may have been another policy's.
     servers: Option<BTreeSet<String>>,
@@ -24,6 +25,7 @@ impl ReplaySubject {
         Self {
             name: name.to_owned(),
             team: team.map(str::to_owned),
+            team_namespace: state.namespace_of_policy(name).map(str::to_owned),
             is_guardrail: state.is_guardrail(name),
             servers: team.map(|_| ids.collect()),
         }
@@ -32,7 +34,7 @@ impl ReplaySubject {
     pub(super) fn namespace(&self) -> Namespace<'_> {
         match self.is_guardrail {
             true => Namespace::Guardrail(&self.name),
-            false => Namespace::of_team(self.team.as_deref()),
+            false => Namespace::of_team(self.team_namespace.as_deref()),
         }
     }
 

@@ -16,7 +16,7 @@ use tollbook_oauth::client::check_parameters;
 use tollbook_oauth::discovery::lists;
 use tollbook_oauth::fetch::is_network;
 use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
-use tollbook_state::command::{FurtherRole, RELEASE_1_1};
+use tollbook_state::command::{FurtherRole, RELEASE_1_1, RELEASE_1_2};
 use tollbook_state::limits;
 use tollbook_upstream::secret::Reference;
 
@@ -30,6 +30,8 @@ pub struct Rules {
     pub provider: ProviderSettings,
     /// For each server, the first matching rule decides.
     pub grants: Vec<GrantRule>,
+    /// For each team that has a limit: the groups to whose members it may give access.
+    pub team_groups: Option<BTreeMap<String, Vec<String>>>,
     /// The first rule that matches a user gives them their admin role.
     #[serde(default)]
     pub roles: Vec<RoleRule>,
@@ -104,7 +106,7 @@ pub struct GrantRule {
     /// The policy's name.
     pub policy: String,
     #[serde(default, deserialize_with = "list")]
-    pub(super) groups: Option<Vec<String>>,
+    pub groups: Option<Vec<String>>,
     #[serde(default, deserialize_with = "list")]
     owners: Option<Vec<String>>,
     /// The rule gives access only for a while, after an approver has agreed.
@@ -253,7 +255,9 @@ impl Rules {
 
     /// The lowest cluster version at which every node can read this document.
     pub fn cluster_version(&self) -> u16 {
-        if self.roles.iter().any(RoleRule::adds_up)
+        if self.team_groups.is_some() {
+            RELEASE_1_2
+        } else if self.roles.iter().any(RoleRule::adds_up)
             || self.grants.iter().any(|rule| rule.request.is_some())
         {
             RELEASE_1_1
@@ -282,6 +286,7 @@ impl Rules {
     pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
         let lists = self.grants.iter().filter_map(|rule| rule.groups.as_ref());
         let lists = lists.chain(self.roles.iter().map(|rule| &rule.groups));
+        let lists = lists.chain(self.team_groups.iter().flat_map(BTreeMap::values));
         lists.flatten().map(String::as_str)
     }
 
@@ -322,17 +327,6 @@ impl Rules {
     /// Whether the user can request access to any server.
     pub(crate) fn offers_access(&self, is_user: impl Fn(&str) -> bool, groups: &[String]) -> bool {
         self.grants.iter().any(|rule| rule.request.is_some() && rule.matches(&is_user, groups))
-    }
-
-    /// The matching rules that give access without a request, in order.
-    pub(crate) fn standing_rules(
-        &self,
-        is_user: impl Fn(&str) -> bool,
-        groups: &[String],
-    ) -> impl Iterator<Item = &GrantRule> {
-        self.grants
-            .iter()
-            .filter(move |rule| rule.request.is_none() && rule.matches(&is_user, groups))
     }
 }
 

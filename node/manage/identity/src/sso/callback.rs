@@ -17,7 +17,7 @@ use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
 use super::rejected::Rejected;
 use super::token::{proof, random_id};
 use super::{AuthorizationServer, SsoRouteResult, page};
-use crate::oauth::provider::{IdentifiedUser, Provider};
+use crate::oauth::provider::IdentifiedUser;
 use crate::oauth::store::TokenSlot;
 use tollbook_oauth::error::OAuthError;
 use tollbook_oauth::form::Parameters;
@@ -76,7 +76,7 @@ impl AuthorizationServer {
             store.apply(|| put(None)).await?;
             return self.finish_own(own, flow, sso_user.owner.clone()).await;
         }
-        self.check_access(flow, &provider, &sso_user)?;
+        self.check_access(flow, &sso_user)?;
         let (code, response) = match self.send_to_issuer(flow, &sso_user)? {
             Some((ticket, onward)) => (Some(ticket), onward),
             None => self.finish(flow, &sso_user.owner)?,
@@ -105,12 +105,7 @@ impl AuthorizationServer {
 
     /// Checks the SSO rules. A user who has a grant with a static token may connect an account for
     /// it regardless of the rules.
-    fn check_access(
-        &self,
-        flow: &Flow,
-        provider: &Provider,
-        sso_user: &IdentifiedUser,
-    ) -> Result<(), Rejected> {
+    fn check_access(&self, flow: &Flow, sso_user: &IdentifiedUser) -> Result<(), Rejected> {
         let (name, owner) = (self.broker.server_name(&flow.server), &sso_user.owner);
         let replica = &self.broker.store.replica;
         if replica.read(|state| state.is_suspended(owner)) {
@@ -124,7 +119,7 @@ impl AuthorizationServer {
                 live.any(|grant| grant.server == flow.server)
             })
         };
-        let allowed = self.broker.allowed(provider, flow.server, (owner, &sso_user.groups));
+        let allowed = self.broker.allowed(flow.server, (owner, &sso_user.groups));
         if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
             return Ok(());
         }

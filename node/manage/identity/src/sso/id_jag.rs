@@ -239,7 +239,7 @@ impl AuthorizationServer {
             ));
         }
         let known = groups.as_deref().unwrap_or_default();
-        let servers = broker.allowed(provider, server, (&owner, known));
+        let servers = broker.allowed(server, (&owner, known));
         if servers.is_empty() {
             return Err(rejected("no SSO rule gives the user access to this server"));
         }

@@ -224,6 +224,7 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
     rows.extend(
         full.seen.iter().map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
     );
+    rows.extend(full.outdated_by.iter().map(|object| ("changed meanwhile", spelled_out(object))));
     rows.extend(full.differences.iter().map(|one| {
         (
             "difference",

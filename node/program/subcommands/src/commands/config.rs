@@ -90,7 +90,8 @@ fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
         findings.extend(check_bootstrap(&layers.config));
     }
     let is_wrong = findings.iter().any(|one| one.level == DiagnosisLevel::Error);
-    let printed = doctor::print(findings, output, "the configuration is valid");
+    let found = tollbook_api::Diagnoses { findings, notes: Vec::new() };
+    let printed = doctor::print(&found, output, "the configuration is valid");
     out::verdict(if is_wrong { Exit::Usage } else { Exit::Done }, printed)
 }
 

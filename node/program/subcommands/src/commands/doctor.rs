@@ -43,9 +43,9 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
     note("checking the node, its peers and its upstream servers");
     let answer = asked.node.client().and_then(|client| {
         let found: Diagnoses = client.get(&["doctor"])?;
-        Ok((found.findings, Some(client)))
+        Ok((found, Some(client)))
     });
-    let (findings, client) = match (answer, &dir) {
+    let (Diagnoses { findings, notes }, client) = match (answer, &dir) {
         (Ok(answer), _) => answer,
         (
             Err(error @ Failure::Client(ClientError::Problem(_) | ClientError::NotJoined { .. })),
@@ -57,9 +57,13 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
         (Err(error), Some(dir)) => {
             let message = format!("{error}. Only the data directory was checked");
             let silent = Diagnosis::error("node", message);
-            ([vec![silent], check_directory(dir)].concat(), None)
+            let findings = [vec![silent], check_directory(dir)].concat();
+            (Diagnoses { findings, notes: Vec::new() }, None)
         }
     };
+    if output != Output::Json || asked.production {
+        notes.iter().for_each(|text| note(&format!("note: {}", shown(text, 2000))));
+    }
     if let Some(file) = &asked.bundle {
         bundle::write(file, &findings, client.as_ref(), dir.as_ref())?;
         note(&format!(
@@ -76,17 +80,14 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
         }
     }
     let exit = if findings.is_empty() { Exit::Done } else { Exit::Negative };
-    out::verdict(exit, print(findings, output, "no problems found"))
+    out::verdict(exit, print(&Diagnoses { findings, notes }, output, "no problems found"))
 }
 
 /// Prints findings, or `if_none`.
-pub(super) fn print(
-    findings: Vec<Diagnosis>,
-    output: Output,
-    if_none: &str,
-) -> Result<(), Failure> {
+pub(super) fn print(found: &Diagnoses, output: Output, if_none: &str) -> Result<(), Failure> {
+    let findings = &found.findings;
     match output {
-        Output::Json => out::json(&Diagnoses { findings }),
+        Output::Json => out::json(found),
         Output::Jsonl => findings.iter().try_for_each(out::json),
         Output::Table if findings.is_empty() => out::line(if_none),
         Output::Table => findings.iter().try_for_each(print_one),

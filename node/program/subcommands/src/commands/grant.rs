@@ -98,8 +98,13 @@ pub(super) enum GrantCommand {
     #[command(after_help = "Example:\n  tollbook grant extend ci-bot --expires 30d")]
     Extend(Extend),
     /// Revoke a grant permanently
+    ///
+    /// A user whose SSO grant is revoked cannot sign in for its server until `tollbook user allow`.
     #[command(after_help = "Example:\n  tollbook grant revoke ci-bot")]
     Revoke(GrantNameArgs),
+    /// End the access that a user has requested, and keep their standing access
+    #[command(after_help = "Example:\n  tollbook grant end-request bank-7k2m9q4x1c8d")]
+    EndRequest(GrantNameArgs),
 }
 
 #[derive(Args, Debug)]
@@ -206,6 +211,7 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
         GrantCommand::Unbind(grant) => bind(grant, BindingArgs::default(), output)?,
         GrantCommand::Rotate(rotate) => self::rotate(rotate, output)?,
         GrantCommand::Extend(extend) => self::extend(extend, output)?,
+        GrantCommand::EndRequest(asked) => end_request(asked, output)?,
         GrantCommand::Revoke(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.delete(&["grants", &name])?;
             match output {
@@ -430,6 +436,7 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         rows.extend((!networks.is_empty()).then(|| ("networks", networks.join(", "))));
     }
     rows.extend(grant.issuer.clone().map(|name| ("issuer", name)));
+    rows.extend(grant.requested_until.clone().map(|end| ("requested access until", end)));
     out::object(output, grant, &rows)?;
     if output != Output::Table || grant.client_entry().1 != grant.address {
         return Ok(());
@@ -465,4 +472,11 @@ pub(super) fn status(status: GrantStatus) -> &'static str {
         GrantStatus::NotYet => "not yet valid",
         GrantStatus::Revoked => "revoked",
     }
+}
+
+fn end_request(asked: GrantNameArgs, output: Output) -> Result<(), Failure> {
+    let grant: api::Grant =
+        asked.node.client()?.delete(&["grants", &asked.name, "requested-access"])?;
+    let policy = out::or_dash(grant.policy.as_deref());
+    out::object(output, &grant, &[("grant", grant.name.clone()), ("standing policy", policy)])
 }

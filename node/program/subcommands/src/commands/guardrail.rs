@@ -88,12 +88,9 @@ fn not_attached(policy: &str, place: &str) -> Failure {
 }
 
 fn attach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {
-    let client = asked.node.client()?;
-    let mut config = find(&client, &asked.policy)?.map(|it| it.applies_to).unwrap_or_default();
-    config.all |= asked.all;
-    config.teams.extend(asked.teams);
-    config.servers.extend(asked.servers);
-    let attached = client.send(Method::PUT, &["guardrails", &asked.policy], &config)?;
+    let places = GuardrailConfig { all: asked.all, teams: asked.teams, servers: asked.servers };
+    let path = ["guardrails", &asked.policy, "attach"];
+    let attached = asked.node.client()?.send(Method::POST, &path, &places)?;
     print(&attached, output)
 }
 

@@ -73,8 +73,8 @@ pub(super) struct LockAddArgs {
     /// How long the lock lasts [default: until it is removed; for a responder, at most 24h]
     #[arg(long = "for", value_name = "DURATION")]
     duration: Option<String>,
-    /// Accept a tool name that no server has listed
-    #[arg(long, requires = "tool")]
+    /// Accept a tool that no server has listed, and a user who has not signed in yet
+    #[arg(long, conflicts_with = "all")]
     unlisted: bool,
     #[command(flatten)]
     node: NodeArgs,

@@ -247,6 +247,7 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
         ServerCommand::Remove(ServerNameArgs { name, node }) => {
             let server: api::Server = node.client()?.delete(&["servers", &name])?;
             removed(&server, output)?;
+            server.warnings.iter().for_each(|text| warn(text));
             if server.stdio.is_some() {
                 note(
                     "Each node deletes the server's homes within about ten seconds, or at its next \

@@ -90,6 +90,7 @@ pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failu
         TeamSubcommand::Remove { name, node } => {
             let removed: Team = node.client()?.delete(&["teams", &name])?;
             out::object(output, &removed, &[("removed", name)])?;
+            removed.warnings.iter().for_each(|text| super::warn(text));
         }
     }
     Ok(Exit::Done)

@@ -1,5 +1,6 @@
 //! Compares the tool control fields of two policies.
 
+use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -80,13 +81,15 @@ impl Changes {
         let mut of_all = member(old, "*", Some(list)).into_iter().flat_map(Value::elements);
         let all_follow = tool != "*" && of_all.any(redacts);
         for (index, one) in left {
-            // A redaction can remove part of the text that a later rule would have matched.
-            let is_before =
-                redacts(one) && (all_follow || redactions.iter().any(|other| index < *other));
+            // A redaction can remove part of the text that a later rule would have matched. Checks
+            // come last, wherever their rules stand.
+            let is_before = redacts(one)
+                && (all_follow
+                    || redactions.iter().any(|other| index < *other)
+                    || checks_results_of(old, tool));
             // A check receives the result.
-            let sends = one.get("find").is_some_and(|find| find.is_str("check"));
             let direction =
-                if is_before || sends { Direction::Changes } else { Direction::Tightens };
+                if is_before || is_check(one) { Direction::Changes } else { Direction::Tightens };
             add(direction, [None, Some(index)], &format!("added: {}", entry_text(one)));
         }
         if !redactions.is_sorted() {
@@ -97,6 +100,36 @@ impl Changes {
 
 fn redacts(entry: Value<'_>) -> bool {
     entry.get("do").is_some_and(|word| word.is_str("redact"))
+}
+
+fn is_check(entry: Value<'_>) -> bool {
+    entry.get("find").is_some_and(|find| find.is_str("check"))
+}
+
+/// Each rule of `results` in a policy, with its tool.
+fn result_rules(root: Value<'_>) -> impl Iterator<Item = (Cow<'_, str>, Value<'_>)> {
+    let tools = root.get("tools").into_iter().flat_map(Value::entries);
+    tools.flat_map(|(tool, rules)| {
+        let all = rules.get("results").into_iter().flat_map(Value::elements);
+        all.map(move |rule| (tool.as_str().unwrap_or_default(), rule))
+    })
+}
+
+/// Whether a check of the policy gets results that this tool's rules have filtered.
+fn checks_results_of(root: Value<'_>, tool: &str) -> bool {
+    result_rules(root).any(|(of, rule)| is_check(rule) && (of == tool || of == "*" || tool == "*"))
+}
+
+/// Whether `new` has a redaction that `old` lacks, and that can hide something from an external
+/// check of `other`, which is a policy of the same calls.
+pub fn redacts_before_check(old: Option<Value<'_>>, new: Value<'_>, other: Value<'_>) -> bool {
+    let is_old = |tool: &str, rule| {
+        let mut all = old.into_iter().flat_map(result_rules);
+        all.any(|(of, known)| of == tool && meaning(known) == meaning(rule))
+    };
+    result_rules(new).any(|(tool, rule)| {
+        redacts(rule) && checks_results_of(other, &tool) && !is_old(&tool, rule)
+    })
 }
 
 /// A label, or the fields of a rule except its message.

@@ -223,7 +223,8 @@ impl CallChecker<'_> {
             return CallInputs::default();
         }
         let own = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
-        let enforced = own.and_then(|own| stack::recorded(&mut self.evaluator, intent, own));
+        let enforced =
+            own.and_then(|own| stack::recorded(&mut self.evaluator, (call.index, intent), own));
         let needed = policy.needed_inputs(call.tool).claims;
         let has_claims = enforced
             .as_ref()

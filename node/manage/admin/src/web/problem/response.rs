@@ -164,7 +164,9 @@ impl AdminApiError {
             ) => ("TB-ADMIN-NOT-YOURS", S::FORBIDDEN),
             Self::NotDecided(
                 ApprovalFailure::Refused | ApprovalFailure::Void | ApprovalFailure::Outdated,
-            ) => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
+            )
+            | Self::RequestOutdated(_)
+            | Self::AccessTooLong { .. } => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
             Self::Pending(_) => ("TB-ADMIN-SECOND-PERSON", S::ACCEPTED),
             Self::Configuration(..) | Self::PlanTooLarge(_) | Self::Source => {
                 ("TB-APPLY-INVALID", S::BAD_REQUEST)

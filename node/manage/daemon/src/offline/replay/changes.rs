@@ -53,9 +53,12 @@ impl StateReplay<'_> {
             ObjectKind::Role => self.role_change(change),
             ObjectKind::Scim => self.scim_change(change)?,
             ObjectKind::Guardrails | ObjectKind::Team | ObjectKind::TeamObject => {
+                let before = self.state.clone();
                 let is_done = self
                     .team_commands(change)
                     .is_some_and(|all| all.into_iter().all(|it| self.run(it)));
+                // The known values can be newer than the change, and so belong to a later team.
+                self.state.take_known_values(before);
                 if is_done { ChangeResult::Done } else { all_calls() }
             }
             ObjectKind::SsoRules => self.sso_rules_change(change),

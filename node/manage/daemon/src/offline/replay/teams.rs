@@ -25,6 +25,8 @@ impl StateReplay<'_> {
                 let exists = self.state.object_name(&object).is_some();
                 exists.then(|| TeamCommand::Move { actor, objects: vec![object], to })
             }
+            // The replayed move has done this.
+            "team_marks" => None,
             "guardrails_set" => return self.guardrail_commands(change),
             _ => return None,
         };

@@ -119,7 +119,7 @@ impl TokenBroker {
         if !is_rechecked {
             ends = ends.min(after(created, UNASKED_FOR));
         }
-        let servers = self.allowed(&provider, server, (owner, &groups));
+        let servers = self.allowed(server, (owner, &groups));
         let policy = servers.iter().find(|(id, _)| *id == server);
         Ok(match servers.first() {
             None => Err(SignInEnd::Denied),
@@ -140,22 +140,12 @@ impl TokenBroker {
     /// empty for a server that the user has only on request.
     pub(crate) fn allowed(
         &self,
-        provider: &Provider,
         server: ServerId,
         (owner, groups): (&str, &[String]),
     ) -> Vec<(ServerId, String)> {
         let state = self.store.replica.copy();
-        let provisioned = state.provisioned_groups(owner);
-        let groups = provisioned.as_deref().unwrap_or(groups);
-        let mut allowed = BTreeMap::new();
-        let is_user = |named: &str| state.is_same_user(named, owner);
-        for rule in provider.rules.standing_rules(is_user, groups) {
-            if let Some(named) = state.server_by_name(&rule.server)
-                && state.is_rule_usable(rule.team.as_deref(), &rule.server, &rule.policy)
-            {
-                allowed.entry(named.id).or_insert_with(|| rule.policy.clone());
-            }
-        }
+        let standing = state.standing_access(owner, groups).into_iter();
+        let mut allowed = BTreeMap::from_iter(standing.map(|(id, policy)| (id, policy.to_owned())));
         let granted = state.sso_user(owner).into_iter().flat_map(|user| user.grants.keys());
         for id in granted.filter(|id| state.requested_grant(owner, **id).is_some()) {
             // The state puts the requested policy in its place, for as long as that access lasts.

@@ -21,7 +21,7 @@ use tollbook_verify::out::{ListFormat, csv_line, seconds};
 
 use super::calls::named_copy;
 use super::proof::failure;
-use crate::client::AdminClient;
+use crate::client::{AdminClient, ClientError};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
 
 /// Rows of a table that are aligned together. A longer table repeats its header.
@@ -84,6 +84,8 @@ struct HistoryArgs {
 /// Where the records come from.
 enum HistorySource {
     Node(Box<AdminClient>),
+    /// A node that gives the caller only the changes of their team.
+    Team(Box<AdminClient>),
     Copy(OpenedLog),
 }
 
@@ -115,6 +117,9 @@ impl HistorySource {
                 let query = [("kind", kinds.join(",")), ("since", since.0.to_string())];
                 from_node(client, &query, each)
             }
+            Self::Team(client) => {
+                from_route(client, "changes", &[("since", since.0.to_string())], each)
+            }
             Self::Copy(copy) => read_records(copy.path(), since, each),
         }
     }
@@ -134,6 +139,7 @@ impl HistorySource {
             }
             Self::Copy(copy) => read_records(copy.path(), Micros(0), &mut first),
             Self::Node(client) => from_node(client, &[], &mut first),
+            Self::Team(_) => return Ok(None),
         };
         read.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
         Ok(text)
@@ -142,7 +148,7 @@ impl HistorySource {
     fn history(&self) -> Result<History, Failure> {
         let client = match self {
             Self::Copy(copy) => return Ok(history_of(copy.path())?),
-            Self::Node(client) => client,
+            Self::Node(client) | Self::Team(client) => client,
         };
         let mut history = History::default();
         // A pruned log can begin with a record of any kind.
@@ -170,7 +176,16 @@ fn from_node(
     query: &[(&str, String)],
     each: RecordSink<'_>,
 ) -> Result<(), Failure> {
-    client.lines(&["audit", "records"], query, |line| {
+    from_route(client, "records", query, each)
+}
+
+fn from_route(
+    client: &AdminClient,
+    route: &str,
+    query: &[(&str, String)],
+    each: RecordSink<'_>,
+) -> Result<(), Failure> {
+    client.lines(&["audit", route], query, |line| {
         let text = String::from_utf8_lossy(line);
         let parts = text.strip_prefix("{\"index\":").and_then(|rest| rest.split_once(','));
         match parts.and_then(|(index, rest)| Some((index.parse().ok()?, rest))) {
@@ -204,7 +219,16 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
     // Changes of tools and pinning have only their server's ID. Its name can be in a record before
     // `--since`, or in the baseline after a prune.
     let mut servers = BTreeMap::new();
-    if filter.name.is_some() || filter.actor.is_some() {
+    let (source, left_out) = match (source.left_out(filter.since.unwrap_or_default()), source) {
+        (Err(Failure::Client(ClientError::Problem(refusal))), HistorySource::Node(client))
+            if refusal.code == "TB-ADMIN-ROLE" =>
+        {
+            (HistorySource::Team(client), None)
+        }
+        (left_out, source) => (source, left_out?),
+    };
+    let has_history = !matches!(source, HistorySource::Team(_));
+    if has_history && (filter.name.is_some() || filter.actor.is_some()) {
         let history = source.history()?;
         servers = history.server_names();
         let notes = filter.select_users(history.users());
@@ -212,7 +236,6 @@ pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure
             note(&text);
         }
     }
-    let left_out = source.left_out(filter.since.unwrap_or_default())?;
     listing.begin()?;
     source.read(&[RecordKind::Admin], filter.since.unwrap_or_default(), &mut |index, record| {
         if !RecordKind::Admin.is_of(record) {
@@ -334,7 +357,7 @@ pub(super) fn access(args: AccessArgs, output: Output) -> Result<Exit, Failure> 
     let now = Micros(u64::try_from(now.unwrap_or_default().as_micros()).unwrap_or(0));
     let history = source.history()?;
     let latest = match source {
-        HistorySource::Node(_) => present(history.end(), now),
+        HistorySource::Node(_) | HistorySource::Team(_) => present(history.end(), now),
         HistorySource::Copy(_) => history.end(),
     };
     Ok(access::print(&history, at.unwrap_or(latest), format)?)

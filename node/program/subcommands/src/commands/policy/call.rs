@@ -112,6 +112,16 @@ impl CallEvaluation {
         Self { verdict: ALLOW, ..Self::default() }
     }
 
+    pub(super) fn of_denial(denial: tollbook_state::Denial) -> Self {
+        Self {
+            verdict: DENY,
+            rule: Some(denial.rule),
+            pointer: denial.pointer,
+            reason: denial.reason.map(str::to_owned),
+            message: denial.message,
+        }
+    }
+
     pub(super) fn deny(denied: Explanation) -> Self {
         let Explanation { rule, pointer, reason, message } = denied;
         Self {

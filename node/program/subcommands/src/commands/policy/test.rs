@@ -11,16 +11,20 @@ use serde::Serialize;
 
 use tollbook_api::Finding;
 use tollbook_audit::hex;
+use tollbook_audit::namespaces::guardrail_in;
+use tollbook_policy::Guardrail;
 use tollbook_policy::check;
 
 use self::cases::{Cases, Expect, TestCase, TestStep};
 use self::coverage::Coverage;
+use self::guarded::GuardedPolicy;
 use super::call::{CallEvaluation, OfflineEvaluator, text_of};
 use super::{api_all, trace};
 use crate::commands::{Exit, Failure, Output, findings, note, out};
 
 mod cases;
 mod coverage;
+mod guarded;
 mod report;
 
 #[derive(Args, Debug)]
@@ -146,7 +150,7 @@ fn run_file(
         }
     };
     let folder = path.parent().unwrap_or_else(|| Path::new(""));
-    let Cases { policy, cases } = match cases::read(&text, folder, coverage) {
+    let Cases { policy, guardrails, cases } = match cases::read(&text, folder, coverage) {
         Ok(cases) => cases,
         Err(found) => {
             tell(&found);
@@ -178,7 +182,7 @@ fn run_file(
     let known = coverage.entry(beside.canonicalize().unwrap_or(beside));
     let covered =
         known.or_insert_with(|| Coverage::new(policy.clone(), &trial.text, &trial.policy));
-    let run = |case| run_case(case, &mut trial, covered);
+    let run = |case| run_case(case, &mut trial, &guardrails, covered);
     Ok(Some(TestFileResult { file, policy, digest, cases: cases.into_iter().map(run).collect() }))
 }
 
@@ -204,11 +208,13 @@ fn open_policy(path: &Path) -> Result<OfflineEvaluator, String> {
 fn run_case(
     mut case: TestCase,
     trial: &mut OfflineEvaluator,
+    guardrails: &[Guardrail],
     covered: &mut Coverage,
 ) -> CaseResult {
     trial.counters = tollbook_policy::Counters::new();
+    let mut guarded = GuardedPolicy::new(&trial.text, guardrails);
     let steps = case.steps.drain(..);
-    case.played.extend(steps.map(|step| run_step(step, trial, covered)));
+    case.played.extend(steps.map(|step| run_step(step, trial, guarded.as_mut(), covered)));
     CaseResult::of(case)
 }
 
@@ -223,7 +229,12 @@ impl CaseResult {
     }
 }
 
-fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage) -> StepResult {
+fn run_step(
+    step: TestStep,
+    trial: &mut OfflineEvaluator,
+    guarded: Option<&mut GuardedPolicy>,
+    covered: &mut Coverage,
+) -> StepResult {
     let TestStep { call, line, expect } = step;
     let call = call.and_then(|call| trial.take_inputs(&call).map(|()| call));
     let (got, trace) = match &call {
@@ -233,7 +244,11 @@ fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage
             let trace = trial.policy.trace(&tool, arguments, &trial.counters);
             covered.count(&trace);
             let shown = trace::ShownTrace::of(&trace, true);
-            (trial.evaluate(&tool, arguments), Some(shown))
+            let alone = trial.evaluate(&tool, arguments);
+            let got = guarded.map_or(alone, |guarded| guarded.evaluate(call));
+            // The trace has only the policy's own rules.
+            let is_own = got.rule.as_deref().and_then(guardrail_in).is_none();
+            (got, is_own.then_some(shown))
         }
     };
     let ok = expect.is_met(&got);

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use tollbook_api::{Finding, Severity};
 use tollbook_base::suggest::nearest;
+use tollbook_policy::Guardrail;
 use tollbook_policy::json::{Json, Kind, ProfileLimits, Value, line_and_column, parse};
 use tollbook_policy::pointer_of;
 
@@ -28,6 +29,7 @@ pub(super) struct Cases {
     /// The policy's path as written, relative to the test file, and its byte offset there. `None`
     /// if the file has only scenarios.
     pub(super) policy: Option<(String, usize)>,
+    pub(super) guardrails: Vec<Guardrail>,
     pub(super) cases: Vec<TestCase>,
 }
 
@@ -118,7 +120,8 @@ pub(super) fn read(
         let what = ("TB-TEST-JSON", error.to_string(), None);
         vec![finding(text, None, error.at, what)]
     })?;
-    let mut reader = CaseReader { json: &json, folder, coverage, found: Vec::new() };
+    let mut reader =
+        CaseReader { json: &json, folder, coverage, guardrails: Vec::new(), found: Vec::new() };
     let cases = reader.file(json.root());
     let mut found = reader.found;
     match cases {
@@ -135,6 +138,8 @@ struct CaseReader<'d> {
     /// The folder that policy paths are relative to.
     folder: &'d Path,
     coverage: &'d mut Coverages,
+    /// They apply to all calls of the file.
+    guardrails: Vec<Guardrail>,
     found: Vec<Finding>,
 }
 
@@ -208,8 +213,12 @@ impl<'d> CaseReader<'d> {
         let all = root.get("cases").filter(|all| !all.is_empty());
         let only_stories = all.is_some_and(|all| all.elements().all(is_story));
         let (known, needed) =
-            (["policy", "cases", "description"], if only_stories { 0 } else { 2 });
-        let [policy, cases, description] = self.fields(root, "a test file", known, needed)?;
+            (["policy", "cases", "description", "guardrails"], if only_stories { 0 } else { 2 });
+        let [policy, cases, description, guardrails] =
+            self.fields(root, "a test file", known, needed)?;
+        if let Some(guardrails) = guardrails {
+            self.read_guardrails(guardrails)?;
+        }
         if let Some(description) = description {
             self.text(description, "`description`")?;
         }
@@ -221,7 +230,8 @@ impl<'d> CaseReader<'d> {
         let cases = cases.map(|cases| self.list(cases, "`cases`"));
         let cases = cases.unwrap_or_default();
         let cases = cases.into_iter().filter_map(|case| self.case(case)).collect();
-        Some(Cases { policy: name.map(Cow::into_owned).zip(policy.map(Value::offset)), cases })
+        let policy = name.map(Cow::into_owned).zip(policy.map(Value::offset));
+        Some(Cases { policy, guardrails: std::mem::take(&mut self.guardrails), cases })
     }
 
     fn case(&mut self, value: Value<'d>) -> Option<TestCase> {

@@ -7,14 +7,16 @@ use std::sync::Arc;
 
 use crate::scenario::{Effect, ScenarioCallResult, ScenarioDecision, ScenarioGateway};
 use tollbook_api::OnChange;
+use tollbook_audit::namespaces::guardrail_in;
 use tollbook_base::units::read_duration;
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{Delivery, ToolDefinition, load};
+use tollbook_policy::{Guardrail, Policy};
 
 use super::super::coverage::Coverage;
 use super::super::{StepResult, open_policy};
 use super::{CaseReader, Expect, TestCase};
-use crate::commands::policy::call::{CallEvaluation, DENY};
+use crate::commands::policy::call::CallEvaluation;
 
 const UNAUTHORISED: &str = "unauthorised";
 const EFFECTS: [&str; 3] = ["done", "void", "not_allowed"];
@@ -41,6 +43,9 @@ impl<'d> CaseReader<'d> {
         let [name, policies, grants, steps, tools, modes] =
             self.fields(value, "a scenario", known, 4)?;
         let mut story = ScenarioState::default();
+        for guardrail in &self.guardrails {
+            story.stage.add_guardrail(&guardrail.name, Arc::clone(&guardrail.policy));
+        }
         for (name, document) in self.members(policies?, "`policies`") {
             self.apply(&mut story, name, document)?;
         }
@@ -116,36 +121,60 @@ impl<'d> CaseReader<'d> {
         )
     }
 
-    /// Applies a policy that is given as a file name or inline.
+    pub(super) fn read_guardrails(&mut self, all: Value<'d>) -> Option<()> {
+        let mut stage = ScenarioGateway::default();
+        for (name, document) in self.members(all, "`guardrails`") {
+            let policy = Arc::new(self.policy(document, false)?.0);
+            let fits = stage.add_guardrail(&name, Arc::clone(&policy)) == Effect::Done;
+            let fault = "there are too many guardrails, or this one's name is too long";
+            self.or_error(fits.then_some(()), document, fault)?;
+            self.guardrails.push(Guardrail { name, policy });
+        }
+        Some(())
+    }
+
+    /// Reads a policy that is given as a file name or inline. Returns it with its file, if the
+    /// tests must cover its rules.
+    fn policy(
+        &mut self,
+        document: Value<'d>,
+        is_tested: bool,
+    ) -> Option<(Policy, Option<PathBuf>)> {
+        let Some(written) = document.as_str() else {
+            let tell = |found: Vec<tollbook_policy::Finding>| {
+                for one in found {
+                    let at = document.pointed(&one.pointer).unwrap_or(document);
+                    self.error(one.code, at, one.message, one.help);
+                }
+            };
+            return Some((load(document.raw()).map_err(tell).ok()?, None));
+        };
+        let path = self.folder.join(&*written);
+        let trial = open_policy(&path)
+            .map_err(|why| self.error("TB-TEST-POLICY", document, why, None))
+            .ok()?;
+        let path = is_tested.then(|| path.canonicalize().unwrap_or(path));
+        if let Some(path) = &path {
+            self.coverage
+                .entry(path.clone())
+                .or_insert_with(|| Coverage::new(written.into(), &trial.text, &trial.policy));
+        }
+        Some((trial.policy, path))
+    }
+
     fn apply(
         &mut self,
         story: &mut ScenarioState,
         name: String,
         document: Value<'d>,
     ) -> Option<Effect> {
-        let (policy, file) = if let Some(written) = document.as_str() {
-            let path = self.folder.join(&*written);
-            let trial = open_policy(&path)
-                .map_err(|why| self.error("TB-TEST-POLICY", document, why, None))
-                .ok()?;
-            let path = path.canonicalize().unwrap_or(path);
-            self.coverage
-                .entry(path.clone())
-                .or_insert_with(|| Coverage::new(written.into(), &trial.text, &trial.policy));
-            (trial.policy, Some(path))
-        } else {
-            let tell = |found: Vec<tollbook_policy::Finding>| {
-                for one in found {
-                    self.error(
-                        one.code,
-                        document.pointed(&one.pointer).unwrap_or(document),
-                        one.message,
-                        one.help,
-                    );
-                }
-            };
-            (load(document.raw()).map_err(tell).ok()?, None)
-        };
+        let is_guardrail = self.guardrails.iter().any(|guardrail| guardrail.name == name);
+        self.or_error(
+            (!is_guardrail).then_some(()),
+            document,
+            "a guardrail has this policy's name",
+        )?;
+        let (policy, file) = self.policy(document, true)?;
         let effect = story.stage.apply(&name, Arc::new(policy));
         story.policies.insert(name, file);
         Some(effect)
@@ -311,23 +340,15 @@ impl<'d> CaseReader<'d> {
             ScenarioCallResult::Unauthorised => {
                 (CallEvaluation { verdict: UNAUTHORISED, ..CallEvaluation::default() }, None)
             }
-            ScenarioCallResult::Denied(denial) => {
-                request.extend(denial.request.map(|(id, _)| id));
-                let file =
-                    story.grants.get(&grant).and_then(|name| story.policies.get(name)?.as_ref());
+            ScenarioCallResult::Denied(mut denial) => {
+                request.extend(denial.request.take().map(|(id, _)| id));
+                let policy =
+                    story.grants.get(&grant).filter(|_| guardrail_in(&denial.rule).is_none());
+                let file = policy.and_then(|name| story.policies.get(name)?.as_ref());
                 if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
                     covered.count_denial(&denial.rule, denial.pointer.as_deref());
                 }
-                (
-                    CallEvaluation {
-                        verdict: DENY,
-                        rule: Some(denial.rule),
-                        pointer: denial.pointer,
-                        reason: denial.reason.map(str::to_owned),
-                        message: denial.message,
-                    },
-                    None,
-                )
+                (CallEvaluation::of_denial(denial), None)
             }
         };
         let mut evaluated = read.expect.evaluate(read.line, got);

@@ -1,0 +1,173 @@
+//! What commands do besides their subject, found by applying them to a copy of the state. Plans,
+//! approval requests, moves and the responses to removals show these lines.
+
+use tollbook_audit::actions::ObjectKind;
+use tollbook_base::times::time;
+use tollbook_state::catalog::{GrantChange, PolicyChange, ServerChange, StateChange, TeamChange};
+use tollbook_state::command::{Command, LockId, Micros, TeamObject};
+use tollbook_state::{ChangeTrial, NamedObject, State, TrialStep};
+
+use crate::AdminContext;
+use crate::teams::describe::holder;
+
+/// The side effects of one command.
+#[derive(Debug, Default)]
+pub(crate) struct SideEffects {
+    pub(crate) lines: Vec<String>,
+    /// Whether a guardrail or a lock stops applying to something.
+    pub(crate) widens: bool,
+}
+
+/// For whom commands are applied, and who reads of their effects.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct EffectScope<'a> {
+    pub(crate) team: Option<&'a str>,
+    /// The team of a reader who has no central role.
+    pub(crate) reader: Option<&'a str>,
+}
+
+impl EffectScope<'_> {
+    /// A team does not see central locks, which can be about an investigation.
+    pub(crate) fn shows(self, state: &State, object: &NamedObject) -> bool {
+        let lock = LockId::parse(&object.name).filter(|_| object.kind == ObjectKind::Lock);
+        lock.zip(self.reader)
+            .is_none_or(|(id, team)| state.team_of(&TeamObject::Lock(id)) == Some(team))
+    }
+}
+
+/// The side effects of a command that this request is about to commit.
+pub(crate) fn of_command(context: &AdminContext, command: &Command) -> Vec<String> {
+    let scope = context.replica.effect_scope();
+    let commands = std::slice::from_ref(command);
+    let all = context.replica.whole().read(|state| of_commands(state, scope, commands));
+    all.into_iter().flat_map(|effects| effects.lines).collect()
+}
+
+/// One item for each command. `whole` is not a team's view.
+pub(crate) fn of_commands(
+    whole: &State,
+    scope: EffectScope<'_>,
+    commands: &[Command],
+) -> Vec<SideEffects> {
+    let mut trial = ChangeTrial::new(whole, scope.team);
+    let of_one = |command| {
+        let TrialStep { before, changed } = trial.apply(std::slice::from_ref(command));
+        let change = StateChange::of(command);
+        let count = |kind| changed.iter().filter(|it| it.kind == kind).count();
+        let mut effects = SideEffects::default();
+        for object in changed.iter().filter(|object| scope.shows(&before, object)) {
+            if !is_subject(&before, change, object, count(object.kind)) {
+                effects.add(&before, trial.state(), object);
+            }
+        }
+        effects
+    };
+    commands.iter().map(of_one).collect()
+}
+
+/// Whether the change's own description has this object. `count` objects of its kind change.
+fn is_subject(before: &State, change: StateChange<'_>, object: &NamedObject, count: usize) -> bool {
+    let kind = object.kind;
+    match change {
+        StateChange::Team(TeamChange::Move { objects, .. }) => {
+            let name_of = |moved| before.object_name(moved);
+            let is_movable =
+                matches!(kind, ObjectKind::Server | ObjectKind::Policy | ObjectKind::Credential);
+            is_movable && objects.iter().filter_map(name_of).any(|name| name == object.name)
+        }
+        StateChange::Team(TeamChange::Guardrail { .. } | TeamChange::Attach { .. }) => {
+            kind == ObjectKind::Guardrails
+        }
+        StateChange::Team(_) => kind == ObjectKind::Team,
+        StateChange::Server(ServerChange::Connect(_) | ServerChange::Disconnect(_)) => {
+            matches!(kind, ObjectKind::OAuth | ObjectKind::Credential)
+        }
+        StateChange::Server(_) | StateChange::Tool(_) => kind == ObjectKind::Server,
+        StateChange::Policy(PolicyChange::PutShadow { .. } | PolicyChange::RemoveShadow(_)) => {
+            kind == ObjectKind::Shadow
+        }
+        StateChange::Approval(_) | StateChange::Policy(_) => {
+            matches!(kind, ObjectKind::Policy | ObjectKind::TwoPerson)
+        }
+        // A grant's further parts are named `GRANT/PREFIX`.
+        StateChange::Grant(GrantChange::Put(..) | GrantChange::Revoke { .. }) => {
+            kind == ObjectKind::Grant && (count == 1 || !object.name.contains('/'))
+        }
+        StateChange::Grant(_) => kind == ObjectKind::Grant,
+        StateChange::User(_) => false,
+        StateChange::AuditLog(_) => kind == ObjectKind::Hold,
+        StateChange::Check(_) => kind == ObjectKind::Check,
+        StateChange::Credential(_) => kind == ObjectKind::Credential,
+        StateChange::Destination(_) => kind == ObjectKind::Destination,
+        StateChange::Issuer(_) => kind == ObjectKind::Issuer,
+        StateChange::Lock(_) => kind == ObjectKind::Lock,
+        StateChange::Role(_) => kind == ObjectKind::Role,
+        StateChange::Scim(_) => kind == ObjectKind::Scim,
+        StateChange::Set(_) => kind == ObjectKind::Set,
+        StateChange::Setting(_) => matches!(kind, ObjectKind::Capture | ObjectKind::Retention),
+        StateChange::Sso(_) => kind == ObjectKind::SsoRules,
+        StateChange::Cluster(_) | StateChange::Review(_) => false,
+    }
+}
+
+impl SideEffects {
+    fn add(&mut self, before: &State, after: &State, object: &NamedObject) {
+        let lock = LockId::parse(&object.name).filter(|_| object.kind == ObjectKind::Lock);
+        let line = if let Some((policy, server)) = object.guardrail_on_server() {
+            self.widens = true;
+            format!("guardrail {policy} no longer applies to server {server}")
+        } else if let Some(lock) = lock.and_then(|id| before.lock(id)) {
+            let id = lock.terms.id;
+            let title = before.lock_title(&lock.terms.target);
+            let is_ended = before.is_lock_effective(id) && !after.is_lock_effective(id);
+            self.widens |= is_ended;
+            if is_ended {
+                format!("lock {id} ({title}) ends, and does not cover a successor of the same name")
+            } else {
+                format!(
+                    "lock {id} ({title}) moves to {}",
+                    holder(after.team_of(&TeamObject::Lock(id)))
+                )
+            }
+        } else if let Some((policy, mark)) =
+            object.name.split_once('/').filter(|_| object.kind == ObjectKind::Mark)
+        {
+            let former = after.former_marks(policy).find(|(name, _)| *name == mark);
+            let Some(end) = former.and_then(|(_, namespaces)| namespaces.values().max()) else {
+                return;
+            };
+            format!(
+                "policy {policy} also finds the marks `{mark}` of its former team until {}",
+                time(Micros(*end))
+            )
+        } else {
+            let verb = match (before.has_object(object), after.has_object(object)) {
+                (false, true) => "adds",
+                (true, true) => "changes",
+                (_, false) => "removes",
+            };
+            format!("also {verb} {}", named(object))
+        };
+        self.lines.push(line);
+    }
+}
+
+/// An object in words, such as `server bank`.
+pub(crate) fn named(NamedObject { kind, name }: &NamedObject) -> String {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds' names are plain words")]
+    let kind = match kind {
+        ObjectKind::Capture => "the capture setting",
+        ObjectKind::Guardrails => "guardrail",
+        ObjectKind::Hold => "legal hold",
+        ObjectKind::OAuth => "the upstream OAuth of server",
+        ObjectKind::Retention => "the retention setting",
+        ObjectKind::Scim => "the SCIM setting",
+        ObjectKind::Shadow => "the shadow of policy",
+        ObjectKind::SsoRules if name.is_empty() => "the central SSO rules",
+        ObjectKind::SsoRules => "the SSO rules of team",
+        ObjectKind::Tool => "the tools of server",
+        ObjectKind::TwoPerson => "the two-person setting",
+        other => other.name(),
+    };
+    format!("{kind} {name}").trim_end().to_owned()
+}

@@ -1,0 +1,76 @@
+//! Notes on what the centre leaves to teams. None is a fault.
+
+use serde_json::Value;
+
+use tollbook_policy::json::{Json, ProfileLimits, parse};
+use tollbook_policy::redacts_before_check;
+use tollbook_state::{Policy, State};
+
+/// A note names at most this many objects.
+const NAMED_MAX: usize = 10;
+
+#[must_use]
+pub fn notes(state: &State) -> Vec<String> {
+    let teams = state.teams().map(|(team, _)| &**team).filter(|_| state.sign_in_rules().is_some());
+    let unlimited = listed(teams.filter(|team| state.groups_of_team(team).is_none()));
+    let of_teams = Vec::from_iter(
+        state.policies().filter(|policy| state.team_of_policy(&policy.name).is_some()),
+    );
+    let guardrails = Vec::from_iter(state.policies().filter(|it| state.is_guardrail(&it.name)));
+    let checking = Vec::from_iter(guardrails.iter().filter_map(|it| parsed(it, "\"check\"")));
+    let redacting = of_teams.iter().filter(|policy| {
+        let redacts = |own: Json| {
+            checking.iter().any(|other| redacts_before_check(None, own.root(), other.root()))
+        };
+        !checking.is_empty() && parsed(policy, "\"redact\"").is_some_and(redacts)
+    });
+    let has_own_audit = of_teams.iter().any(|policy| audit_settings(policy).is_some());
+    let unprovable = guardrails.iter().filter(|it| has_own_audit && !requires_capture(it));
+    let notes = [
+        unlimited.map(|teams| {
+            format!(
+                "teams can give access to any user: {teams}; to limit a team to some groups, add \
+                 it to `team_groups` in the central SSO rules"
+            )
+        }),
+        listed(redacting.map(|policy| &*policy.name)).map(|policies| {
+            format!(
+                "the external checks of guardrails get results before the redactions of teams' \
+                 policies: {policies}; to keep a text from a check, redact it in a guardrail"
+            )
+        }),
+        listed(unprovable.map(|policy| &*policy.name)).map(|guardrails| {
+            format!(
+                "a team's policy has `audit` settings, and can turn off the capture that proves \
+                 the decisions of guardrails: {guardrails}; give them `\"audit\": {{\"required\": \
+                 true}}`"
+            )
+        }),
+    ];
+    notes.into_iter().flatten().collect()
+}
+
+/// `None` for a policy without this word, which spares parsing most.
+fn parsed(policy: &Policy, word: &str) -> Option<Json> {
+    let text = Some(policy.text.trim_start_matches('\u{feff}')).filter(|it| it.contains(word))?;
+    parse(text.to_owned(), &ProfileLimits::CALL).ok()
+}
+
+fn audit_settings(policy: &Policy) -> Option<Value> {
+    let json = parsed(policy, "\"audit\"")?;
+    serde_json::from_str(json.root().get("audit")?.raw()).ok()
+}
+
+fn requires_capture(policy: &Policy) -> bool {
+    audit_settings(policy).is_some_and(|audit| {
+        let capture = audit.get("capture").and_then(Value::as_str);
+        audit.get("required") == Some(&true.into()) || capture.is_some_and(|it| it != "none")
+    })
+}
+
+/// `None` without names.
+fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let first = Vec::from_iter(names.by_ref().take(NAMED_MAX).map(|name| format!("`{name}`")));
+    let more = Some(names.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    (!first.is_empty()).then(|| first.join(", ") + &more.unwrap_or_default())
+}
