@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories scale idle-streams sizing age
+	connections advisories scale idle-streams sizing age histories
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -338,6 +338,14 @@ sim: toolchain #suite Simulated clusters under faults, of SEEDS (0..600)
 	$(call programs,tollbook-sim)
 	$(PROGRAMS)/tollbook-sim --seeds $(or $(SEEDS),0..600)
 
+# Histories create and delete many nodes, so their data directories are in memory if that is possible.
+HISTORIES = $(if $(wildcard /dev/shm/.),TMPDIR=/dev/shm) TOLLBOOK_HISTORY_SEED=$(or $(SEED),$(PROPTEST_RNG_SEED),1) \
+	TOLLBOOK_HISTORY_CHANGES=$2 $(CARGO) test --locked --workspace --test admin no_history_$1 -- --nocapture
+histories: setup #suite Random administrative changes of SEED (1): in process, over HTTP and on three nodes
+	$(call HISTORIES,in_process,100000)
+	$(call HISTORIES,over_http,3000)
+	$(call HISTORIES,with_leader_changes,1000)
+
 planted: toolchain #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --profile $(PROFILE) -p tollbook-sim --features planted -- --planted
 
@@ -369,7 +377,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted histories upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

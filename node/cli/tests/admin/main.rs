@@ -22,6 +22,7 @@ mod declarative;
 mod destinations;
 mod eviction;
 mod grants;
+mod histories;
 mod hook_calls;
 mod hook_command;
 mod hooks;

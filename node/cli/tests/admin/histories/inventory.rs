@@ -1,0 +1,134 @@
+//! What the admin API lists after a step: the objects that the next step can name, and the
+//! restrictions that the assertions follow. In process, it comes from the state, which is faster.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use tollbook_kit::issuer::word;
+use tollbook_state::State;
+use tollbook_state::command::{GuardrailScope, ServerId, TwoPersonMode};
+
+use super::cluster::{Author, HistoryCluster};
+
+#[derive(Clone, Debug)]
+pub(super) struct ListedServer {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) team: Option<String>,
+    /// All that apply to it.
+    pub(super) guardrails: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Inventory {
+    pub(super) servers: Vec<ListedServer>,
+    pub(super) policies: Vec<Value>,
+    pub(super) locks: Vec<Value>,
+    pub(super) guardrails: Vec<Value>,
+    pub(super) is_mode_everything: bool,
+}
+
+pub(super) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+impl Inventory {
+    pub(super) fn read(cluster: &HistoryCluster) -> Self {
+        cluster.read_state(Self::of_state).unwrap_or_else(|| Self::of_api(cluster))
+    }
+
+    fn of_state(state: &State) -> Self {
+        let server_name = |id: &ServerId| state.server(id).map(|server| &server.name);
+        let servers = state.servers().map(|server| ListedServer {
+            id: uuid::Uuid::from_bytes(server.id.0).to_string(),
+            name: server.name.clone(),
+            team: state.team_of_server(server.id).map(str::to_owned),
+            guardrails: state.guardrails_on(server.id).iter().map(|it| it.name.clone()).collect(),
+        });
+        let policy = |name| json!({"name": name, "team": state.team_of_policy(name)});
+        let locks = state.locks(state.now()).map(|lock| {
+            let server = lock.terms.target.server.as_ref().and_then(server_name);
+            json!({"id": lock.terms.id.to_string(), "server": server})
+        });
+        let guardrails = state.guardrails().into_iter().map(|(policy, scopes)| {
+            let servers = scopes.iter().filter_map(|scope| match scope {
+                GuardrailScope::Server(id) => server_name(id),
+                GuardrailScope::All | GuardrailScope::Team(_) => None,
+            });
+            json!({"policy": policy, "applies_to": {"servers": Vec::from_iter(servers)}})
+        });
+        Self {
+            servers: servers.collect(),
+            policies: state.policies().map(|it| policy(&it.name)).collect(),
+            locks: locks.collect(),
+            guardrails: guardrails.collect(),
+            is_mode_everything: state.two_person() == TwoPersonMode::Everything,
+        }
+    }
+
+    fn of_api(cluster: &HistoryCluster) -> Self {
+        let list = |path| cluster.get(Author::Centre, path).as_array().expect(path).clone();
+        let servers = list("servers").into_iter().map(|server| ListedServer {
+            id: word(&server["id"]).to_owned(),
+            name: word(&server["name"]).to_owned(),
+            team: server["team"].as_str().map(str::to_owned),
+            guardrails: items(&server["guardrails"]).iter().map(|it| word(it).to_owned()).collect(),
+        });
+        let mode = cluster.get(Author::Centre, "second-person");
+        Self {
+            servers: servers.collect(),
+            policies: list("policies"),
+            locks: list("locks"),
+            guardrails: list("guardrails"),
+            is_mode_everything: mode["setting"] == "everything",
+        }
+    }
+
+    pub(super) fn server(&self, id: &str) -> Option<&ListedServer> {
+        self.servers.iter().find(|server| server.id == id)
+    }
+}
+
+/// The fields of each list that a team sees of its objects. Others change with calls.
+const TEAM_VIEW: [(&str, &[&str]); 8] = [
+    ("servers", &["name", "revision", "guardrails"]),
+    ("policies", &["name", "revision", "shadow"]),
+    ("grants", &["name", "policy", "status", "expires"]),
+    ("locks", &["id", "expires"]),
+    ("credentials", &["name", "version"]),
+    ("sets", &["sets"]),
+    ("sign-in", &["rules"]),
+    ("approvals", &["id", "change", "status"]),
+];
+
+pub(super) fn team_view(cluster: &HistoryCluster, team: &'static str) -> BTreeSet<String> {
+    let of_state = cluster.read_state(|state| team_view_of_state(state, team));
+    of_state.unwrap_or_else(|| team_view_of_api(cluster, team))
+}
+
+fn team_view_of_state(state: &State, team: &str) -> BTreeSet<String> {
+    let view = state.team_view(team);
+    let mut lines = BTreeSet::from([
+        format!("configuration: {:x?}", view.configuration_digest()),
+        format!("sign-in: {:?}", view.sign_in_rules()),
+    ]);
+    lines.extend(view.object_digests().map(|object| format!("{object:x?}")));
+    lines.extend(view.locks(state.now()).map(|lock| format!("{lock:?}")));
+    lines.extend(view.credentials().map(|it| format!("credential {} {}", it.name, it.version)));
+    lines.extend(view.change_requests().map(|it| format!("request {} {:?}", it.id, it.status)));
+    lines.extend(view.requests().map(|it| format!("request {} {:?}", it.id, it.status)));
+    lines
+}
+
+fn team_view_of_api(cluster: &HistoryCluster, team: &'static str) -> BTreeSet<String> {
+    let mut lines = BTreeSet::new();
+    for (path, fields) in TEAM_VIEW {
+        let shown = cluster.get(Author::AdministratorOf(team), path);
+        for item in shown.as_array().cloned().unwrap_or_else(|| vec![shown]) {
+            let values = fields.iter().map(|field| item[field].to_string());
+            lines.insert(format!("{path}: {}", Vec::from_iter(values).join(" ")));
+        }
+    }
+    lines
+}
