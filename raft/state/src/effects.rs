@@ -182,7 +182,10 @@ pub enum ApprovalFailure {
     #[error("you cannot approve your own change; ask another approver")]
     Author,
     /// The change is no longer pending.
-    #[error("the change was already decided, or its target has changed since; propose it again")]
+    #[error(
+        "the change is void: its target has changed, is in use, or has a name that is taken; check \
+         that, and propose it again"
+    )]
     Outdated,
     /// A change came without the approval that it needs.
     #[error("this change requires two-person approval; repeat it to request approval")]

@@ -49,6 +49,7 @@ fn a_team_applies_its_own_files_and_a_central_administrator_approves_its_servers
     let (_, id) = submit(&fixture, &format!("apply {} {tina}", fixture.file("red.json", &files)));
     assert_has(&fixture.run(&format!("approval approve {id} {uwe}"), 5), "central administrator");
     fixture.run(&format!("approval approve {id} {root}"), 0);
+    assert_has(&fixture.run(&format!("approval approve {id} {root}"), 6), "already approved");
     assert_eq!(fixture.json("team list")[0]["servers"], json!(["red.shop"]));
     files["grants"] =
         json!({"red.ann": {"server": "red.shop", "policy": "red.open", "owner": "ann"}});

@@ -31,7 +31,12 @@ export async function page({ query, me }) {
         ],
       ],
       ["Placed", ({ placed }) => placed, ({ placed }) => time(placed)],
-      ["Expires", ({ expires }) => expires ?? "Never", ({ expires }) => time(expires) ?? "Never"],
+      [
+        "Expires",
+        ({ expires }) => expires ?? "Never",
+        ({ expires, has_ended }) =>
+          has_ended ? "Ended with its target" : (time(expires) ?? "Never"),
+      ],
       ["ID", ({ id }) => id, ({ id }) => span("id", id)],
       ["", () => null, (lock) => may(me, "administrator") && box("bar", changeButtons(lock))],
     ],

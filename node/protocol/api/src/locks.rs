@@ -61,6 +61,9 @@ pub struct LockInfo {
     pub placed: String,
     /// When it expires; null if it lasts until it is removed.
     pub expires: Option<String>,
+    /// True if its server was removed or its grant revoked. It covers no successor of that name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_ended: bool,
 }
 
 /// A lock's new end.

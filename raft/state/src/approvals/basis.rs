@@ -128,17 +128,23 @@ impl State {
         Some(RequestBasis { objects: objects.collect(), changed: Vec::new() })
     }
 
-    /// Voids a pending request unless it would still do what it would have done when it was
-    /// proposed. Returns whether it is void.
-    pub(super) fn void_if_outdated(&mut self, entry: &mut Entry, request: &ChangeRequest) -> bool {
+    /// The objects, as `KIND/NAME`, because of which a pending request would no longer do what it
+    /// would have done when it was proposed.
+    #[must_use]
+    pub fn objects_outdating(&self, request: &ChangeRequest) -> Vec<String> {
         let Some(old) = &request.basis else {
-            return false;
+            return Vec::new();
         };
         let new = self.basis_of(&request.change, request.team_name(), old.objects.keys().cloned());
         let new = new.unwrap_or_default().objects;
         let differing =
             new.into_iter().filter(|(key, digest)| old.objects.get(key) != Some(digest));
-        self.void_because_of(entry, &request.id, differing.map(|(key, _)| key).collect())
+        differing.map(|(key, _)| key).take(CHANGED_MAX).collect()
+    }
+
+    /// Returns whether the pending request is now void.
+    pub(super) fn void_if_outdated(&mut self, entry: &mut Entry, request: &ChangeRequest) -> bool {
+        self.void_because_of(entry, &request.id, self.objects_outdating(request))
     }
 
     /// Whether a command could void a pending change, and so needs the state from before it.

@@ -16,12 +16,12 @@ use crate::catalog::{
     GivenPolicies, GrantChange, ServerChange, StateChange, TeamChange, ToolChange, UserChange,
 };
 use crate::codec::encode;
-use crate::command::{GrantId, GuardrailScope, LockId, ServerId, SetHolder, TeamObject};
+use crate::command::{GrantId, GuardrailScope, LockId, Micros, ServerId, SetHolder, TeamObject};
 use crate::rows::console::ConsoleRow;
 use crate::rows::oauth::OAuthRow;
 use crate::rows::tools::ToolRow;
 use crate::rows::{KnownRow, Row, ScimRow, SenderRow, TeamRow};
-use crate::{Grant, State};
+use crate::{Grant, State, StoredLock};
 
 /// Separates a guardrail's name from a place. No name has a space.
 const PLACE_SEPARATOR: &str = " on ";
@@ -123,6 +123,11 @@ impl State {
             target.server.is_none_or(|server| self.server(&server).is_some())
                 && target.grant.is_none_or(|grant| !self.is_revoked(&grant))
         })
+    }
+
+    /// The locks that can stop a call.
+    pub fn effective_locks(&self, now: Micros) -> impl Iterator<Item = &StoredLock> {
+        self.locks(now).filter(|lock| self.is_lock_effective(lock.terms.id))
     }
 
     #[must_use]

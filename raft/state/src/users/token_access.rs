@@ -142,6 +142,14 @@ impl State {
             self.oauth.tokens_since.filter(|since| *since <= revision)?;
             return self.compare_access(grant);
         }
+        // A move changes whose rules count. If tokens outlived that, the next change of any team's
+        // rules would end them.
+        if self.version() >= RELEASE_1_2
+            && self.teams().next().is_some()
+            && !self.is_grant_suspended(grant)
+        {
+            return self.compare_access(grant);
+        }
         // A provisioned user's groups can change at any time, so each call compares the access. A
         // suspended user passes here, and is then denied with the more helpful reason.
         let owner = || self.grant(grant)?.owner.as_deref();

@@ -48,7 +48,7 @@ POST admins {"person":"eve","role":"reader"}; POST admins/eve/rotate {}; GET adm
 PUT admins/eve {"role":"monitor"}; POST owners/eve/rename {"name":"eva"}
 DELETE admins/eva; GET counts?by=tool&step=1m; GET audit/records; GET audit/pages; GET audit/live
 POST audit/calls {"filter":{"user":"ann"}}; POST audit/census {"grants":[]}; GET audit/missing
-POST audit/exports {"user":"ann"}; GET audit/changes
+POST audit/exports {"user":"ann"}
 GET audit/log; GET audit/log/checkpoint; GET audit/proofs/0; GET audit/report; GET backup
 GET backup/segments/0; POST audit/openings {"grant":"s","call":"CALL","path":"args"}
 POST audit/erasures {"grant":"s","day":"DAY"}; DELETE owners/ann; POST owners/ann/allow
@@ -182,9 +182,10 @@ fn real_responses_match_the_openapi_description() {
         }
         tried.insert(at);
     }
-    // These need SSO, an issuer, an auditor, a changed tool or a stdio server, or their response is
-    // not text.
-    let untried = "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$";
+    // These need SSO, an issuer, an auditor, a team, a changed tool or a stdio server, or their
+    // response is not text.
+    let untried =
+        "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$|/changes$";
     let untried = Regex::new(untried).unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(tried.contains(&at) || untried.is_match(path), "{method} {path}");

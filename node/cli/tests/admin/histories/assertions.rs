@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use tollbook_kit::issuer::word;
 
 use super::calls::{GRANT_CALLER, Observation, Observations, Obstacle, ProbeKey};
@@ -15,6 +17,9 @@ const CHOOSE_POLICIES: [&str; 7] =
 
 /// The assertion that failed, and how.
 pub(super) type Violation = (&'static str, String);
+
+/// Names of servers, each with a team.
+pub(super) type ServerNames = BTreeSet<(String, Option<String>)>;
 
 /// A change that has taken effect.
 #[derive(Clone, Debug)]
@@ -131,6 +136,13 @@ impl Comparison<'_> {
             let server = self.before.servers.iter().find(|it| lock["server"] == it.name);
             let is_lost = self.after.locks.iter().all(|it| it["id"] != lock["id"])
                 || server.is_some_and(|it| self.after.server(&it.id).is_none());
+            let is_foreign = |team| server.is_some_and(|it| it.team.as_deref() != Some(team));
+            let is_same = |it: &Value| it["id"] == lock["id"] && it["expires"] == lock["expires"];
+            if self.change.author.team().is_some_and(is_foreign)
+                && !self.after.locks.iter().any(is_same)
+            {
+                found.push(("a team changes a lock on another's server", lock.to_string()));
+            }
             // A team never sees central locks, so its central approver is told.
             if is_lost && !is_named(&["lock", word(&lock["id"])]) {
                 found.push(("a lock ends unnamed", lock.to_string()));
@@ -139,10 +151,15 @@ impl Comparison<'_> {
         found
     }
 
-    /// A new server or team shows nothing of an earlier one with the same name.
-    pub(super) fn of_new_objects(&self, cluster: &HistoryCluster) -> Vec<Violation> {
+    /// A team's new server shows nothing of the servers that others had under its name.
+    pub(super) fn of_new_objects(
+        &self,
+        cluster: &HistoryCluster,
+        former: &ServerNames,
+    ) -> Vec<Violation> {
         let mut found = Vec::new();
-        for server in self.after.servers.iter().filter(|it| self.before.server(&it.id).is_none()) {
+        let new = self.after.servers.iter().filter(|it| self.before.server(&it.id).is_none());
+        for server in new.filter(|it| !former.contains(&(it.name.clone(), it.team.clone()))) {
             let teams = super::generator::TEAMS.into_iter();
             for team in teams.filter(|team| server.team.as_deref() == Some(team)) {
                 let path = format!("counts?by=grant,tool&server={}", server.name);

@@ -49,7 +49,8 @@ impl Inventory {
         let policy = |name| json!({"name": name, "team": state.team_of_policy(name)});
         let locks = state.locks(state.now()).map(|lock| {
             let server = lock.terms.target.server.as_ref().and_then(server_name);
-            json!({"id": lock.terms.id.to_string(), "server": server})
+            let expires = lock.terms.until.map(|end| end.0);
+            json!({"id": lock.terms.id.to_string(), "server": server, "expires": expires})
         });
         let guardrails = state.guardrails().into_iter().map(|(policy, scopes)| {
             let servers = scopes.iter().filter_map(|scope| match scope {

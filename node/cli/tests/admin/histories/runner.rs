@@ -11,7 +11,9 @@ use tollbook_kit::http::{self, Message};
 use tollbook_kit::issuer::{Issuer, word};
 use tollbook_state::Micros;
 
-use super::assertions::{AppliedChange, Comparison, Violation, differences, of_team_view};
+use super::assertions::{
+    AppliedChange, Comparison, ServerNames, Violation, differences, of_team_view,
+};
 use super::calls::{self, CallRound, Caller, GRANT_CALLER, NEWCOMER_GROUPS, Observations, TRAP};
 use super::cluster::{Author, Deployment, HistoryCluster};
 use super::generator::{Generator, RequestChoice, StepSeed, TEAMS, Template, lines, today};
@@ -23,6 +25,9 @@ const CALLERS_MAX: usize = 6;
 const HOUR_US: u64 = 3_600_000_000;
 /// Short locks, requested access and marks have ended at these later times.
 const LATER_HOURS: [u64; 3] = [2, 48, 40 * 24];
+
+/// These respond with 503 while an earlier one is still at work.
+const MAY_BE_TOO_EARLY: [&str; 2] = ["POST cluster/transfer", "POST seal/rotate"];
 
 thread_local! {
     static PROVIDER: Issuer = Issuer::start(json!({}));
@@ -72,6 +77,8 @@ struct PendingChange {
 struct History {
     cluster: HistoryCluster,
     inventory: Inventory,
+    /// Each name that a server has had, with its team at the time.
+    server_names: ServerNames,
     callers: Vec<Caller>,
     pending: Vec<PendingChange>,
     /// What the next change finds.
@@ -90,6 +97,7 @@ pub(super) fn run(deployment: Deployment, steps: &[StepSeed]) -> HistoryOutcome 
     let mut history = History {
         cluster: PROVIDER.with(|provider| HistoryCluster::start(deployment, provider)),
         inventory: Inventory::default(),
+        server_names: ServerNames::new(),
         callers: Vec::new(),
         pending: Vec::new(),
         observed: Observations::new(),
@@ -116,10 +124,15 @@ fn names_in(text: &str) -> BTreeSet<String> {
     OBJECT_NAME.with(|name| name.find_iter(text).map(|it| it.as_str().to_owned()).collect())
 }
 
-/// A plan is checked when it is made. Any other request can also fail for a reason of its own.
+/// A central plan is checked when it is made. Any other request can also fail for a reason of its
+/// own, such as a name that is taken.
 fn is_outdated(change: &AppliedChange, approval: &Message) -> bool {
-    let is_plan = change.template.contains("/apply");
-    approval.status() == 409 && (is_plan || approval.body.contains("since it was proposed"))
+    let names_object = approval.body.contains("since it was proposed");
+    approval.status() == 409 && (is_central_plan(change) || names_object)
+}
+
+fn is_central_plan(change: &AppliedChange) -> bool {
+    change.template.contains("/apply") && change.author.team().is_none()
 }
 
 /// The method with the path, and the body.
@@ -189,6 +202,12 @@ impl History {
         {
             self.decide(seed, &format!("POST approvals/{id}/give {{}}"));
         }
+        // Otherwise few plans would be approved between a team's change and the next central one.
+        let plan = self.pending.iter().find(|it| is_central_plan(&it.change) && !it.may_be_void);
+        if let Some(plan) = plan.filter(|_| author.team().is_some() && seed.happens("crosses", 50))
+        {
+            self.decide(seed, &format!("POST approvals/{}/give {{}}", plan.id));
+        }
     }
 
     fn decide(&mut self, seed: StepSeed, request: &str) {
@@ -225,7 +244,7 @@ impl History {
         if response.status() >= 400 {
             // A refusal can come from a node that has not caught up.
             self.cluster.at = last_node;
-            if response.status() >= 500 && !route.contains("cluster/transfer") {
+            if response.status() >= 500 && !MAY_BE_TOO_EARLY.contains(&&*route) {
                 self.report(&change, ("a request fails in the server", response.body));
             } else if decided.is_some_and(|it| !it.may_be_void) && is_outdated(&change, &response) {
                 self.report(&change, ("an unrelated change voids a request", response.body));
@@ -233,12 +252,12 @@ impl History {
             return None;
         }
         self.keep_tokens(&response.body);
-        change.text += &format!("\n{}", response.body);
         if response.status() == 202 && response.json()["request"].is_string() {
             let id = word(&response.json()["request"]).to_owned();
             self.keep_pending(seed, &id, change);
             return Some(id);
         }
+        change.text += &format!("\n{}", response.body);
         if route.contains("cluster/transfer") {
             self.cluster.wait_until_ready();
         }
@@ -252,6 +271,10 @@ impl History {
         found.extend(inherited.map(|sets| ("a reused name inherits data", sets.to_string())));
         found.extend(self.compare(&change));
         found.into_iter().for_each(|violation| self.report(&change, violation));
+        // An approved call runs once, which must not look like the next change's effect.
+        if change.template.contains("$call_request") {
+            self.observe();
+        }
         self.note_effect_on_pending(&change);
         self.outcome.applied.push(change.template);
         None
@@ -284,7 +307,9 @@ impl History {
         let after = self.inventory.clone();
         let comparison = Comparison { change, before: &before, after: &after };
         let mut found = comparison.of_restrictions();
-        found.extend(comparison.of_new_objects(&self.cluster));
+        found.extend(comparison.of_new_objects(&self.cluster, &self.server_names));
+        self.server_names
+            .extend(before.servers.iter().map(|it| (it.name.clone(), it.team.clone())));
         let (observed, day) = (mem::take(&mut self.observed), self.observed_on.clone());
         let earlier = self.snapshot.take();
         let now_observed = self.observe();

@@ -145,11 +145,14 @@ fn a_guardrails_check_gets_a_result_after_central_redactions_and_before_a_teams(
     server.lock().answer = whole(&result(&content("ran with listed pin 1234")));
     assert_has(&agent.call("read", &json!({})), "ran with");
     fixture.run("team add red", 0);
-    fixture.run("team move --to red --server s --policy s --yes", 0);
+    let moved = fixture.run("team move --to red --server s --policy s --yes", 0);
+    assert_has(&moved, "external checks then get the text that it redacts");
     assert_has(&agent.call("read", &json!({})), "WITHHELD");
     assert!(heard.lock().iter().all(|request| !request.body.contains("1234")));
     let doctor = fixture.nodes[0].run(&["doctor"]);
     assert_has(&text(&doctor.stderr), "before the redactions of teams' policies: `s`");
+    let moved = fixture.run("team move --central --server s --policy s --yes", 0);
+    assert_has(&moved, "its redactions then hide text from guardrails' external checks");
 }
 
 #[test]

@@ -114,14 +114,19 @@ fn a_teams_lock_moves_with_its_server_and_a_removal_names_what_ends() {
     assert_has(&moved, &format!("lock {id} "));
     fixture.run(&format!("lock set {id} --for forever {red}"), 6);
     assert_has(&fixture.run(&format!("lock list {blue}"), 0), id);
+    assert_has(&fixture.run(&format!("audit changes {red}"), 0), "team_move");
     fixture.apply("cap", &json!({}));
     fixture.run("guardrail attach cap --servers red.s", 0);
     fixture.run("grant revoke red.s", 0);
     let (_, request) = submit(&fixture, &format!("server remove red.s {blue}"));
+    fixture.run("lock add --server red.s --reason later", 0);
     let shown = fixture.run(&format!("approval show {request}"), 0);
+    assert_has(&shown, "changed meanwhile");
     for said in [shown, fixture.run("server remove red.s", 0)] {
         assert_has(&said, "guardrail cap no longer applies to server red.s");
         assert_has(&said, &format!("lock {id} "));
+        assert_has(&said, "the counters of server red.s and its grants end");
     }
+    assert_has(&fixture.run("lock list", 0), "ended with its target");
     assert_has(&fixture.run(&format!("approval show {request}"), 0), "changed meanwhile");
 }

@@ -189,9 +189,13 @@ pub(crate) async fn decide(
         return Err(AdminApiError::RequestUnknown);
     }
     let decided = find(context, id)?;
-    let changed = outdated_by(context, &decided);
-    if result == CommandResult::NotDecided(ApprovalFailure::Outdated) && !changed.is_empty() {
-        return Err(AdminApiError::RequestOutdated(changed.join(", ")));
+    if result == CommandResult::NotDecided(ApprovalFailure::Outdated) {
+        let changed = outdated_by(context, &decided);
+        if matches!(decided.status, ApprovalStatus::Approved | ApprovalStatus::Refused) {
+            return Err(AdminApiError::RequestDecided(decided.status.name()));
+        } else if !changed.is_empty() {
+            return Err(AdminApiError::RequestOutdated(changed.join(", ")));
+        }
     }
     problem::recorded(result)?;
     if decided.status == ApprovalStatus::Approved {
@@ -201,12 +205,16 @@ pub(crate) async fn decide(
     respond::object(StatusCode::OK, &decided, None)
 }
 
-/// The objects whose change has voided the request, in words.
+/// The objects whose change has voided the request, or will at its approval, in words.
 fn outdated_by(context: &AdminContext, request: &ChangeRequest) -> Vec<String> {
-    let keys = request.basis.iter().flat_map(|basis| &basis.changed);
-    let objects = keys.filter_map(|key| NamedObject::of_key(key));
     let scope = context.replica.effect_scope();
     context.replica.whole().read(|state| {
+        let keys = if request.status == ApprovalStatus::Waiting {
+            state.objects_outdating(request)
+        } else {
+            request.basis.iter().flat_map(|basis| &basis.changed).cloned().collect()
+        };
+        let objects = keys.iter().filter_map(|key| NamedObject::of_key(key));
         objects.filter(|it| scope.shows(state, it)).map(|it| effects::named(&it)).collect()
     })
 }

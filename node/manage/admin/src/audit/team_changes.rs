@@ -173,6 +173,9 @@ impl TeamOwnership {
                 ObjectKind::Proposal | ObjectKind::SsoRules => {
                     change.value("team") == Some(&self.team)
                 }
+                ObjectKind::TeamObject => change.fields.iter().any(|field| {
+                    field.name == "team" && [&field.before, &field.after].contains(&&self.team)
+                }),
                 ObjectKind::Team => target == self.team,
                 ObjectKind::Guardrails => match target.split_once('/') {
                     None => true,

@@ -56,6 +56,7 @@ pub(crate) fn of_commands(
         let count = |kind| changed.iter().filter(|it| it.kind == kind).count();
         let mut effects = SideEffects::default();
         for object in changed.iter().filter(|object| scope.shows(&before, object)) {
+            effects.lines.extend(ended_counters(&before, trial.state(), object));
             if !is_subject(&before, change, object, count(object.kind)) {
                 effects.add(&before, trial.state(), object);
             }
@@ -63,6 +64,21 @@ pub(crate) fn of_commands(
         effects
     };
     commands.iter().map(of_one).collect()
+}
+
+/// Counters belong to the ID of a server or a grant, and not to its name.
+fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option<String> {
+    let name = &object.name;
+    let server = before.server_by_name(name).filter(|_| object.kind == ObjectKind::Server)?;
+    let has_limits = |grant| {
+        let stack = before.stack_of(grant);
+        stack.own.iter().chain(&stack.guardrails).any(|policy| !policy.limits.is_empty())
+    };
+    let has_ended =
+        after.server(&server.id).is_none() && before.grants_on(server.id).any(has_limits);
+    has_ended.then(|| {
+        format!("the counters of server {name} and its grants end; a successor's begin at 0")
+    })
 }
 
 /// Whether the change's own description has this object. `count` objects of its kind change.

@@ -71,7 +71,7 @@ pub(crate) async fn status(
             policies: state.count(Bound::Policies),
             grants: state.count(Bound::Grants),
             open_calls: state.open_count(),
-            locks: state.locks(now).count(),
+            locks: state.effective_locks(now).count(),
             signed: *context.audit_log.signed.borrow(),
             not_ready,
         }

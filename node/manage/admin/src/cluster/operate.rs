@@ -78,7 +78,7 @@ pub(crate) async fn health(
         signed,
         last_backup: last_backup.map(Micros).map(time),
         archive: has_archive.then(|| archive.unwrap_or_default()),
-        locks: context.replica.read(|state| state.locks(now).count()),
+        locks: context.replica.read(|state| state.effective_locks(now).count()),
         nodes: nodes.collect(),
         findings,
     };

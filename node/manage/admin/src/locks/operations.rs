@@ -225,5 +225,6 @@ pub(super) fn shown(state: &State, StoredLock { terms, placed }: &StoredLock) ->
         author_label: Some(state.shown_actor(&terms.author)),
         placed: times::time(*placed),
         expires: terms.until.map(times::time),
+        has_ended: state.lock(terms.id).is_some() && !state.is_lock_effective(terms.id),
     }
 }

@@ -8,11 +8,12 @@ const NAMED_MAX: usize = 10;
 impl Planner<'_> {
     pub(crate) fn mention_locks(&mut self) {
         let (state, now) = (self.state, self.context.now);
-        for lock in state.locks(now).take(NAMED_MAX) {
+        let effective = || state.effective_locks(now);
+        for lock in effective().take(NAMED_MAX) {
             let (id, title) = (lock.terms.id, state.lock_title(&lock.terms.target));
-            self.warn(format!("lock {id} ({title}) stays in place; `apply` never removes a lock"));
+            self.warn(format!("lock {id} ({title}) stays in place while its target exists"));
         }
-        let more = state.locks(now).skip(NAMED_MAX).count();
+        let more = effective().skip(NAMED_MAX).count();
         if more > 0 {
             self.warn(format!("more locks stay in place ({more}); see `tollbook lock list`"));
         }

@@ -1,5 +1,6 @@
 //! Says what a change of teams affects.
 
+use tollbook_control::doctor::teams::redacts_what_guardrails_check;
 use tollbook_state::State;
 use tollbook_state::command::{GuardrailScope, RELEASE_1_2, ServerId, TeamObject};
 
@@ -17,7 +18,7 @@ pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -
         let (name, from) = (state.object_name(object).unwrap_or_default(), state.team_of(object));
         let (kind, more) = match object {
             TeamObject::Server(id) => ("server", of_server(state, *id, objects, (from, to))),
-            TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects)),
+            TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects, to)),
             TeamObject::Credential(_) => {
                 ("credential", servers::describe::credential_uses(state, &name, None))
             }
@@ -71,7 +72,7 @@ fn of_server(
     lines
 }
 
-fn of_policy(state: &State, name: &str, moved: &[TeamObject]) -> Vec<String> {
+fn of_policy(state: &State, name: &str, moved: &[TeamObject], to: Option<&str>) -> Vec<String> {
     let Some(policy) = state.policy(name) else {
         return Vec::new();
     };
@@ -85,7 +86,13 @@ fn of_policy(state: &State, name: &str, moved: &[TeamObject]) -> Vec<String> {
             && state.marks_of_policy(&other.name).iter().any(|mark| marks.contains(mark))
     });
     let left = listed(left.map(|other| &*other.name));
+    let check_order = match (state.team_of_policy(name), to) {
+        (Some(_), None) => Some("its redactions then hide text from guardrails' external checks"),
+        (None, Some(_)) => Some("guardrails' external checks then get the text that it redacts"),
+        (Some(_), Some(_)) | (None, None) => None,
+    };
     let lines = [
+        check_order.filter(|_| redacts_what_guardrails_check(state, policy)).map(str::to_owned),
         (!marks.is_empty() && state.version() < RELEASE_1_2)
             .then(|| "it no longer finds its marks, because a node is not upgraded yet".to_owned()),
         (!left.is_empty()).then(|| format!("it no longer shares new marks with {left}")),

@@ -362,6 +362,8 @@ pub(crate) enum AdminApiError {
          again"
     )]
     RequestOutdated(String),
+    #[error("the change was already {0}, so nothing was done; see `tollbook approval show`")]
+    RequestDecided(&'static str),
     #[error(
         "the request is for {asked}, but the SSO rules now offer this access for at most `{max}`; \
          reject it, and have the user ask again"

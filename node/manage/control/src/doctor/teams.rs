@@ -17,13 +17,8 @@ pub fn notes(state: &State) -> Vec<String> {
         state.policies().filter(|policy| state.team_of_policy(&policy.name).is_some()),
     );
     let guardrails = Vec::from_iter(state.policies().filter(|it| state.is_guardrail(&it.name)));
-    let checking = Vec::from_iter(guardrails.iter().filter_map(|it| parsed(it, "\"check\"")));
-    let redacting = of_teams.iter().filter(|policy| {
-        let redacts = |own: Json| {
-            checking.iter().any(|other| redacts_before_check(None, own.root(), other.root()))
-        };
-        !checking.is_empty() && parsed(policy, "\"redact\"").is_some_and(redacts)
-    });
+    let checking = checking_guardrails(state);
+    let redacting = of_teams.iter().filter(|policy| redacts_for(policy, &checking));
     let has_own_audit = of_teams.iter().any(|policy| audit_settings(policy).is_some());
     let unprovable = guardrails.iter().filter(|it| has_own_audit && !requires_capture(it));
     let notes = [
@@ -48,6 +43,24 @@ pub fn notes(state: &State) -> Vec<String> {
         }),
     ];
     notes.into_iter().flatten().collect()
+}
+
+/// Whether the order of the policy's redactions and a guardrail's external check matters.
+#[must_use]
+pub fn redacts_what_guardrails_check(state: &State, policy: &Policy) -> bool {
+    redacts_for(policy, &checking_guardrails(state))
+}
+
+fn checking_guardrails(state: &State) -> Vec<Json> {
+    let guardrails = state.policies().filter(|it| state.is_guardrail(&it.name));
+    guardrails.filter_map(|it| parsed(it, "\"check\"")).collect()
+}
+
+fn redacts_for(policy: &Policy, checking: &[Json]) -> bool {
+    let redacts = |own: Json| {
+        checking.iter().any(|other| redacts_before_check(None, own.root(), other.root()))
+    };
+    !checking.is_empty() && parsed(policy, "\"redact\"").is_some_and(redacts)
 }
 
 /// `None` for a policy without this word, which spares parsing most.

@@ -154,7 +154,11 @@ fn stopped(lock: &LockInfo) -> String {
 fn list(all: &[LockInfo], output: Output) -> Result<(), Failure> {
     let heads = ["id", "target", "placed", "expires", "by", "reason"];
     out::list(output, all, &heads, |lock| {
-        let expires = lock.expires.as_deref().unwrap_or("never");
+        let expires = match &lock.expires {
+            _ if lock.has_ended => "ended with its target",
+            Some(expires) => expires,
+            None => "never",
+        };
         [&*lock.id, &lock.target, &lock.placed, expires, &lock.author, &lock.reason]
             .map(str::to_owned)
             .into()

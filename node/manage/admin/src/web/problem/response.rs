@@ -166,6 +166,7 @@ impl AdminApiError {
                 ApprovalFailure::Refused | ApprovalFailure::Void | ApprovalFailure::Outdated,
             )
             | Self::RequestOutdated(_)
+            | Self::RequestDecided(_)
             | Self::AccessTooLong { .. } => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
             Self::Pending(_) => ("TB-ADMIN-SECOND-PERSON", S::ACCEPTED),
             Self::Configuration(..) | Self::PlanTooLarge(_) | Self::Source => {
