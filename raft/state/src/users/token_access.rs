@@ -300,10 +300,8 @@ impl State {
             let mut others = user.grants.keys().filter(|it| **it != ServerId::ALL);
             team.is_some() && others.any(|other| self.team_of_server(*other) != team)
         };
-        let mut gained = rules.iter().filter(|(server, _)| !held.contains_key(server));
-        let lasts = !kept.is_empty()
-            && outdated.iter().all(is_of_one_team)
-            && gained.all(|(server, rule)| rule.team.is_some() && is_of_one_team(server));
+        let gained = given.keys().filter(|server| !held.contains_key(server));
+        let lasts = !kept.is_empty() && outdated.iter().chain(gained).all(is_of_one_team);
         lasts.then_some(outdated)
     }
 

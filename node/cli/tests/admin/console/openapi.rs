@@ -62,7 +62,8 @@ DELETE issuers/i
 GET destinations; POST destinations/d/test
 DELETE destinations/d; DELETE credentials/k
 PUT teams/red {"description":"d"}; POST team-moves {"to":"red","servers":["s"]}; GET teams
-DELETE teams/red; PUT guardrails/s {"all":true}; GET guardrails; DELETE guardrails/s
+DELETE teams/red; PUT guardrails/s {"all":true}; GET guardrails
+POST guardrails/s/attach {"all":true}; DELETE guardrails/s
 PUT checks/pdp {"url":"http://127.0.0.1:1/"}; GET checks; GET checks/pdp
 POST checks/pdp/test {"good":{"tool":"a","arguments":{}},"bad":{"tool":"a","texts":["x"]}}
 DELETE checks/pdp
@@ -184,8 +185,8 @@ fn real_responses_match_the_openapi_description() {
     }
     // These need SSO, an issuer, an auditor, a team, a changed tool or a stdio server, or their
     // response is not text.
-    let untried =
-        "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$|/changes$";
+    let untried = "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$|\
+                   /changes$|/requested-access$";
     let untried = Regex::new(untried).unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(tried.contains(&at) || untried.is_match(path), "{method} {path}");

@@ -164,7 +164,7 @@ impl Comparison<'_> {
             for team in teams.filter(|team| server.team.as_deref() == Some(team)) {
                 let path = format!("counts?by=grant,tool&server={}", server.name);
                 let counts = cluster.get(Author::AdministratorOf(team), &path);
-                if counts["total"] != 0 {
+                if counts["total"].as_u64() > Some(0) {
                     found.push(("a reused name inherits data", counts.to_string()));
                 }
             }
