@@ -228,7 +228,7 @@ fn a_key_whose_operations_lack_verify_verifies_nothing() {
     workload.fixture.run(&format!("issuer add other --issuer other --jwks-file {file} {rule}"), 0);
     let jwt = |key| workload.jwt_with(key, &json!({}), &json!({"iss": "other", "sub": "pod"}));
     workload.assert_runs(&jwt(3));
-    workload.assert_rejected(&jwt(4), "key");
+    workload.assert_rejected(&jwt(4), "signature is not valid");
 }
 
 #[test]

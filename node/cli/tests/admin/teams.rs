@@ -181,7 +181,9 @@ fn a_team_lists_its_changes_and_what_its_policies_can_name() {
     assert!(!changes.contains("blue") && !changes.contains("core"), "{changes}");
     let url = tollbook_kit::mock::serve(|_| tollbook_kit::mock::response(200, "", ""));
     fixture.run(&format!("check add scanner --url {url}/hidden"), 0);
-    fixture.run(&format!("destination add desk --type http --url {url}/hidden"), 0);
+    crate::destinations::store(&fixture, "key", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    let webhook = format!("--type webhook --url {url}/hidden --credential key");
+    fixture.run(&format!("destination add desk {webhook}"), 0);
     for (kind, name) in [("check", "scanner"), ("destination", "desk")] {
         for format in ["table", "json"] {
             let listed = fixture.run(&format!("{kind} list --output {format} {tina}"), 0);

@@ -8,7 +8,7 @@ use tollbook_kit::issuer::word;
 
 use super::calls::{GRANT_CALLER, Observation, Observations, Obstacle, ProbeKey};
 use super::cluster::{Author, HistoryCluster};
-use super::inventory::{Inventory, items};
+use super::inventory::{Inventory, SHARED_GRANT, items};
 
 /// The changes that choose which policies decide a call, or what they say. Their previews show
 /// those policies, so a rule about marks or quotas can end with them.
@@ -178,5 +178,7 @@ pub(super) fn of_team_view(
     after: &BTreeSet<String>,
 ) -> Option<Violation> {
     let changed = Vec::from_iter(before.symmetric_difference(after).cloned()).join("; ");
-    (!changed.is_empty()).then_some(("a team changes what another sees", changed))
+    // A shared grant becomes a team's own once the others have given up their parts.
+    let is_inherited = before.difference(after).any(|line| line.starts_with(SHARED_GRANT));
+    (!changed.is_empty() && !is_inherited).then_some(("a team changes what another sees", changed))
 }

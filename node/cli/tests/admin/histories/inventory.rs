@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use tollbook_kit::issuer::word;
-use tollbook_state::State;
 use tollbook_state::command::{GuardrailScope, ServerId, TwoPersonMode};
+use tollbook_state::{Grant, State};
 
 use super::cluster::{Author, HistoryCluster};
 
@@ -103,6 +103,9 @@ const TEAM_VIEW: [(&str, &[&str]); 8] = [
     ("approvals", &["id", "change", "status"]),
 ];
 
+/// Begins the line for a team's part of a grant that also has the servers of others.
+pub(super) const SHARED_GRANT: &str = "part of a shared grant";
+
 pub(super) fn team_view(cluster: &HistoryCluster, team: &'static str) -> BTreeSet<String> {
     let of_state = cluster.read_state(|state| team_view_of_state(state, team));
     of_state.unwrap_or_else(|| team_view_of_api(cluster, team))
@@ -114,6 +117,9 @@ fn team_view_of_state(state: &State, team: &str) -> BTreeSet<String> {
         format!("configuration: {:x?}", view.configuration_digest()),
         format!("sign-in: {:?}", view.sign_in_rules()),
     ]);
+    let is_shared = |whole: &Grant| !whole.is_of_sign_ins() && state.team_of_grant(whole).is_none();
+    let shared = view.grants().filter(|part| is_shared(state.token_holder(part)));
+    lines.extend(shared.map(|grant| format!("{SHARED_GRANT}: {}", grant.label)));
     lines.extend(view.object_digests().map(|object| format!("{object:x?}")));
     lines.extend(view.locks(state.now()).map(|lock| format!("{lock:?}")));
     lines.extend(view.credentials().map(|it| format!("credential {} {}", it.name, it.version)));
@@ -127,6 +133,8 @@ fn team_view_of_api(cluster: &HistoryCluster, team: &'static str) -> BTreeSet<St
     for (path, fields) in TEAM_VIEW {
         let shown = cluster.get(Author::AdministratorOf(team), path);
         for item in shown.as_array().cloned().unwrap_or_else(|| vec![shown]) {
+            let part = item["name"].as_str().filter(|it| path == "grants" && it.contains('/'));
+            lines.extend(part.map(|name| format!("{SHARED_GRANT}: {name}")));
             let values = fields.iter().map(|field| item[field].to_string());
             lines.insert(format!("{path}: {}", Vec::from_iter(values).join(" ")));
         }

@@ -288,8 +288,10 @@ impl History {
         for earlier in self.pending.iter_mut().filter(|it| it.change.template.contains("/apply")) {
             earlier.may_be_void |= change.template.contains("/apply");
         }
+        // A repeated proposal gets the request that is pending already.
+        let may_be_void = self.pending.iter().any(|it| it.id == id && it.may_be_void);
         self.pending.retain(|it| it.id != id);
-        self.pending.push(PendingChange { id: id.to_owned(), seed, change, may_be_void: false });
+        self.pending.push(PendingChange { id: id.to_owned(), seed, change, may_be_void });
     }
 
     fn note_effect_on_pending(&mut self, change: &AppliedChange) {
@@ -365,6 +367,10 @@ impl History {
     fn act_as_user(&mut self, seed: StepSeed, action: &str) {
         let (action, user) = action.split_once(' ').unwrap_or((action, ""));
         let caller = usize::try_from(seed.draw("caller")).unwrap() % self.callers.len();
+        // A first sign-in creates the user's account.
+        for pending in self.pending.iter_mut().filter(|it| it.change.template.contains("owners/")) {
+            pending.may_be_void |= !user.is_empty();
+        }
         match action {
             "calls" => self.check_predictions(caller),
             "sign-in" => {

@@ -113,7 +113,7 @@ fn a_user_is_locked_or_removed_before_their_first_sign_in() {
     }
     scim.create("/Users", &json!({ "userName": "tom" }));
     sso.admin(&["user", "remove", "tom"]);
-    assert_eq!(sso.admin(&["user", "show", "tom"])["removed"], true);
+    assert_eq!(sso.admin(&["user", "show", "tom"])["account"]["removed"], true);
     assert_eq!(sso.authorize("tom", "shop")["error"], "access_denied");
 }
 
