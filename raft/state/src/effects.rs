@@ -183,8 +183,8 @@ pub enum ApprovalFailure {
     Author,
     /// The change is no longer pending.
     #[error(
-        "the change is void: its target has changed, is in use, or has a name that is taken; check \
-         that, and propose it again"
+        "the change is void: its target has changed or is in use, it needs a name that is taken, \
+         or it exceeds a limit; check that, and propose it again"
     )]
     Outdated,
     /// A change came without the approval that it needs.

@@ -124,11 +124,12 @@ fn names_in(text: &str) -> BTreeSet<String> {
     OBJECT_NAME.with(|name| name.find_iter(text).map(|it| it.as_str().to_owned()).collect())
 }
 
-/// A central plan is checked when it is made. Any other request can also fail for a reason of its
-/// own, such as a name that is taken.
+/// Whether the approval failed because of another change. A request can also fail for a reason of
+/// its own, such as a name that is taken.
 fn is_outdated(change: &AppliedChange, approval: &Message) -> bool {
     let names_object = approval.body.contains("since it was proposed");
-    approval.status() == 409 && (is_central_plan(change) || names_object)
+    let has_own_reason = approval.body.contains("name that is taken");
+    approval.status() == 409 && (names_object || (is_central_plan(change) && !has_own_reason))
 }
 
 fn is_central_plan(change: &AppliedChange) -> bool {

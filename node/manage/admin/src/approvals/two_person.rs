@@ -29,7 +29,7 @@ use crate::declarative::{self, describe};
 use crate::scope::ScopedReplica;
 use crate::sets::describe::{ValueView, subject};
 use crate::web::guard::Actor;
-use crate::web::problem::{self, AdminApiError};
+use crate::web::problem::{self, AdminApiError, ClosedRequest};
 use crate::web::respond::{self, JsonBody};
 use crate::{AdminContext, policies};
 
@@ -192,9 +192,9 @@ pub(crate) async fn decide(
     if result == CommandResult::NotDecided(ApprovalFailure::Outdated) {
         let changed = outdated_by(context, &decided);
         if matches!(decided.status, ApprovalStatus::Approved | ApprovalStatus::Refused) {
-            return Err(AdminApiError::RequestDecided(decided.status.name()));
+            return Err(ClosedRequest::Decided(decided.status.name()).into());
         } else if !changed.is_empty() {
-            return Err(AdminApiError::RequestOutdated(changed.join(", ")));
+            return Err(ClosedRequest::Outdated(changed.join(", ")).into());
         }
     }
     problem::recorded(result)?;
@@ -220,7 +220,7 @@ fn outdated_by(context: &AdminContext, request: &ChangeRequest) -> Vec<String> {
 }
 
 /// Rejects access for longer than the SSO rules offer it now.
-fn check_duration(state: &ClusterState, request: &ChangeRequest) -> Result<(), AdminApiError> {
+fn check_duration(state: &ClusterState, request: &ChangeRequest) -> Result<(), ClosedRequest> {
     let ProposedChange::Access(access) = &request.change else {
         return Ok(());
     };
@@ -228,7 +228,7 @@ fn check_duration(state: &ClusterState, request: &ChangeRequest) -> Result<(), A
     let offer = offers.find(|it| it.server.id == access.server && it.policy == access.policy);
     let asked = Duration::from_secs(access.seconds.into());
     match offer.filter(|offer| read_duration(offer.max) < Some(asked)) {
-        Some(offer) => Err(AdminApiError::AccessTooLong {
+        Some(offer) => Err(ClosedRequest::AccessTooLong {
             asked: duration_text(access.seconds),
             max: offer.max.to_owned(),
         }),

@@ -1,5 +1,6 @@
 //! Admin API errors, and the conversion of command results into them.
 
+mod closed_request;
 mod response;
 mod secrets;
 
@@ -27,6 +28,7 @@ use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::stdio::StdioFailure;
 use tollbook_upstream::vault::VaultError;
 
+pub(crate) use self::closed_request::ClosedRequest;
 use crate::servers::sandbox::StdioConflict;
 
 /// Why an admin request is rejected.
@@ -357,18 +359,8 @@ pub(crate) enum AdminApiError {
          `tollbook plan` again"
     )]
     PlanOutdated,
-    #[error(
-        "the request is void, because these have changed since it was proposed: {0}; propose it \
-         again"
-    )]
-    RequestOutdated(String),
-    #[error("the change was already {0}, so nothing was done; see `tollbook approval show`")]
-    RequestDecided(&'static str),
-    #[error(
-        "the request is for {asked}, but the SSO rules now offer this access for at most `{max}`; \
-         reject it, and have the user ask again"
-    )]
-    AccessTooLong { asked: String, max: String },
+    #[error(transparent)]
+    RequestClosed(#[from] ClosedRequest),
     #[error(
         "the plan has {0} changes, and one apply can have {SET_COMMANDS}; apply some of the files \
          first, without `--prune`"

@@ -165,9 +165,7 @@ impl AdminApiError {
             Self::NotDecided(
                 ApprovalFailure::Refused | ApprovalFailure::Void | ApprovalFailure::Outdated,
             )
-            | Self::RequestOutdated(_)
-            | Self::RequestDecided(_)
-            | Self::AccessTooLong { .. } => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
+            | Self::RequestClosed(_) => ("TB-ADMIN-REQUEST-VOID", S::CONFLICT),
             Self::Pending(_) => ("TB-ADMIN-SECOND-PERSON", S::ACCEPTED),
             Self::Configuration(..) | Self::PlanTooLarge(_) | Self::Source => {
                 ("TB-APPLY-INVALID", S::BAD_REQUEST)
