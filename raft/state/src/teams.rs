@@ -335,7 +335,7 @@ impl State {
             self.set_team(entry, actor, object, to);
         }
         for (mark, former) in marks {
-            self.set_former_marks(entry, actor, mark, former);
+            self.set_former_marks(entry, actor, &mark, former);
         }
         self.void_outdated_requests(entry);
         Ok(DONE)

@@ -376,14 +376,11 @@ impl State {
             return Ok(AdminAction::ChangeFirstApproval);
         }
         let waited_us = entry.t.0.saturating_sub(request.asked.0);
+        let is_stale = request.basis.is_none()
+            && !self.is_plan_current(&request.change, request.team_name(), None);
         let made = match request.change.clone() {
             ProposedChange::Access(access) => self.give_access(entry, user, *access),
-            change
-                if request.basis.is_none()
-                    && !self.is_plan_current(&change, request.team_name(), None) =>
-            {
-                Err(CommandResult::Stale)
-            }
+            ProposedChange::Set(_) if is_stale => Err(CommandResult::Stale),
             change @ (ProposedChange::Policy(_)
             | ProposedChange::Setting(..)
             | ProposedChange::Set(_)

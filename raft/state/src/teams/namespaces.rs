@@ -94,18 +94,18 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        mark: PolicyMark,
+        mark: &PolicyMark,
         former: FormerNamespaces,
     ) {
-        let before = self.former_mark_fields(&mark);
+        let before = self.former_mark_fields(mark);
         self.store_former_marks(entry, mark.clone(), former);
         let event = AdminEvent {
             actor,
             action: AdminAction::TeamMarks,
-            target: &target_of(&mark),
+            target: &target_of(mark),
             name: &mark.policy,
         };
-        self.described_record(entry, event, &(before, self.former_mark_fields(&mark)));
+        self.described_record(entry, event, &(before, self.former_mark_fields(mark)));
     }
 
     fn store_former_marks(
@@ -125,7 +125,7 @@ impl State {
     pub(crate) fn remove_former_marks(&mut self, entry: &mut Entry, actor: &str, policy: &str) {
         for mark in Vec::from_iter(self.former_marks(policy).map(|(mark, _)| String::from(mark))) {
             let mark = PolicyMark { policy: policy.into(), mark };
-            self.set_former_marks(entry, actor, mark, FormerNamespaces::new());
+            self.set_former_marks(entry, actor, &mark, FormerNamespaces::new());
         }
     }
 
@@ -174,7 +174,7 @@ impl State {
             marks.entry(mark.clone()).or_default();
         }
         for (mark, former) in marks {
-            self.set_former_marks(entry, actor, mark, former);
+            self.set_former_marks(entry, actor, &mark, former);
         }
         Ok(DONE)
     }

@@ -98,7 +98,10 @@ impl Comparison<'_> {
             || match old {
                 Observation::Denied(Obstacle::Duplicate) => false,
                 Observation::Denied(Obstacle::Quota) => says("counters"),
-                _ => true,
+                Observation::Refused
+                | Observation::Denied(_)
+                | Observation::NeedsApproval
+                | Observation::Ran(_) => true,
             }
     }
 

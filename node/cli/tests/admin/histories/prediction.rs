@@ -104,7 +104,7 @@ fn usable_parts<'s>(state: &'s State, token: &str) -> Vec<&'s Grant> {
     let now = state.now();
     let sign_in = state.sign_in(&SignInId(token.id()));
     let under = sign_in.map(|it| SignedIn { id: it.id, rules: it.tokens[0].rules });
-    let whole = state.grant(&sign_in.map_or(GrantId(token.id()), |it| it.grant));
+    let whole = state.grant(&sign_in.map_or_else(|| GrantId(token.id()), |it| it.grant));
     let Some(whole) = whole.filter(|grant| !state.is_grant_suspended(&grant.id)) else {
         return Vec::new();
     };
@@ -112,9 +112,10 @@ fn usable_parts<'s>(state: &'s State, token: &str) -> Vec<&'s Grant> {
     let is_bound = state.binding(&whole.id).is_some_and(|it| it.networks.iter().any(is_elsewhere));
     let opens = |grant: &&Grant| {
         let is_active = grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end);
-        let has_token = match token.class() {
-            TokenClass::Access => under.is_some_and(|it| state.is_signed_in(it, &grant.id, now)),
-            _ => [Some(whole.token), whole.former_at(now)].contains(&Some(token.hash())),
+        let has_token = if token.class() == TokenClass::Access {
+            under.is_some_and(|it| state.is_signed_in(it, &grant.id, now))
+        } else {
+            [Some(whole.token), whole.former_at(now)].contains(&Some(token.hash()))
         };
         is_active && has_token && !is_bound
     };
