@@ -118,17 +118,22 @@ impl BucketClient {
         let mut long_pauses =
             (1..=LONG_PAUSES).map(|n| Duration::from_secs(1 << n).min(LONG_PAUSE_MAX));
         loop {
-            let sent = self.send_once(request)?;
-            let (is_temporary, is_brief) = match &sent {
-                Ok(response) => {
+            let (sent, is_temporary, is_brief) = match self.send_once(request) {
+                Ok(Ok(response)) => {
                     self.has_responded.store(true, Ordering::Relaxed);
-                    (matches!(response.status.as_u16(), 408 | 409 | 429 | 500 | 502..=504), true)
+                    let is_temporary = refusal::is_temporary(response.status, &response.body);
+                    (Ok(response), is_temporary, true)
                 }
-                Err(ureq::Error::Io(_) | ureq::Error::Protocol(_)) => (true, true),
-                Err(ureq::Error::Timeout(_) | ureq::Error::HostNotFound) => (true, false),
-                Err(_) => (false, false),
+                Ok(Err(error)) => {
+                    let is_brief = matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_));
+                    let is_slow =
+                        matches!(error, ureq::Error::Timeout(_) | ureq::Error::HostNotFound);
+                    (Err(self.not_reached(request, &error)), is_brief || is_slow, is_brief)
+                }
+                // Credentials that have worked before are being renewed. The role's service may
+                // also be busy at the first request.
+                Err(unsigned) => (Err(unsigned), true, self.signer.has_role()),
             };
-            let sent = sent.map_err(|error| self.not_reached(request, &error));
             if !is_temporary {
                 return sent;
             }

@@ -134,6 +134,10 @@ impl BucketSigner {
         Ok(credential)
     }
 
+    pub(super) const fn has_role(&self) -> bool {
+        matches!(self.source, CredentialSource::Role(_))
+    }
+
     /// Makes the next request ask for new credentials, as after the role's sessions were revoked.
     pub(super) fn forget(&self) {
         *self.assumed.lock() = None;

@@ -1,9 +1,36 @@
 //! Explains why a bucket has refused a request, with the store's own message and what to do.
 
+use http::StatusCode;
+
 use super::listing::text_of;
 
 const CODE_CHARS_MAX: usize = 64;
 const MESSAGE_CHARS_MAX: usize = 500;
+
+/// The codes of the status 400 that AWS documents as temporary. A request is signed again for each
+/// attempt, so an expired token is replaced by then.
+const TEMPORARY_CODES: [&str; 12] = [
+    "BandwidthLimitExceeded",
+    "ExpiredToken",
+    "IncompleteBody",
+    "KMS.KMSInternalException",
+    "KMS.ThrottlingException",
+    "PriorRequestNotComplete",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestTimeout",
+    "Throttling",
+    "ThrottlingException",
+    "TokenRefreshRequired",
+];
+
+/// Whether the same request may succeed later.
+pub(super) fn is_temporary(status: StatusCode, body: &[u8]) -> bool {
+    match status.as_u16() {
+        400 => text_of(body, "Code").is_some_and(|code| TEMPORARY_CODES.contains(&&*code)),
+        status => matches!(status, 408 | 409 | 429 | 500 | 502..=504),
+    }
+}
 
 /// The rest of a sentence that begins with the bucket's name.
 pub(super) fn explain(status: u16, body: &[u8], operation: &str) -> String {
@@ -33,6 +60,7 @@ fn advice(status: u16, code: &str, message: &str) -> &'static str {
         ("AuthorizationHeaderMalformed", _) | (_, 300..=399) => {
             "check `archive.region`, and use that region's endpoint"
         }
+        _ if TEMPORARY_CODES.contains(&code) => "it is overloaded or unavailable; try again later",
         _ if is_about_kms => {
             "check `archive.kms_key`, and allow `kms:GenerateDataKey` and `kms:Decrypt` on that key"
         }
@@ -59,6 +87,17 @@ pub(super) fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_some_codes_of_the_status_400_are_temporary() {
+        let xml = |code: &str| format!("<Error><Code>{code}</Code></Error>").into_bytes();
+        for code in ["RequestTimeout", "ExpiredToken", "KMS.ThrottlingException"] {
+            assert!(is_temporary(StatusCode::BAD_REQUEST, &xml(code)), "{code}");
+        }
+        assert!(!is_temporary(StatusCode::BAD_REQUEST, &xml("KMS.DisabledException")));
+        assert!(!is_temporary(StatusCode::OK, &xml("RequestTimeout")));
+        assert!(explain(400, &xml("KMS.ThrottlingException"), "PutObject").ends_with("later"));
+    }
 
     #[test]
     fn a_refusal_has_the_stores_message_and_advice_for_its_cause() {
