@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories scale idle-streams sizing age histories
+	connections advisories scale idle-streams sizing age histories restores recovery
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -51,7 +51,7 @@ endef
 # Some systems have a NAME in their environment.
 name = $(if $(filter command line,$(origin NAME)),$(NAME))
 
-gateways all-benchmarks agentdojo hook stdio-start archive speed idle-streams sizing: PROFILE = release
+gateways all-benchmarks agentdojo hook stdio-start archive speed idle-streams sizing recovery: PROFILE = release
 # These are about the binary that ships.
 build end-to-end instructions decisions: override PROFILE = release
 
@@ -208,6 +208,11 @@ idle-streams: toolchain #bench The CPU time of the idle streams of USERS (10000)
 	$(call programs,tollbook)
 	loadtest/scale/run streams $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
 
+recovery: toolchain #bench What USERS (50000) upload to the archive, and the time to restore their longest chain
+	$(call programs,tollbook)
+	. deploy/packages/tools && minio_tools && \
+		loadtest/scale/run recovery $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
+
 sizing: toolchain #bench One node's memory, start time and disk as it grows to USERS (100000)
 	$(call programs,tollbook)
 	loadtest/scale/run population $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
@@ -346,6 +351,12 @@ histories: setup #suite Random administrative changes of SEED (1): in process, o
 	$(call HISTORIES,over_http,3000)
 	$(call HISTORIES,with_leader_changes,1000)
 
+RESTORES = $(if $(wildcard /dev/shm/.),TMPDIR=/dev/shm) TOLLBOOK_HISTORY_SEED=$(or $(SEED),$(PROPTEST_RNG_SEED),1) \
+	TOLLBOOK_HISTORY_RESTORES=$2 $(CARGO) test --locked --workspace --test admin restores::histories_$1 -- --nocapture
+restores: setup #suite The same histories, each cut at a random moment and restored from its archive
+	$(call RESTORES,in_process,500)
+	$(call RESTORES,with_leader_changes,20)
+
 planted: toolchain #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --profile $(PROFILE) -p tollbook-sim --features planted -- --planted
 
@@ -377,7 +388,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted histories upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

@@ -107,7 +107,7 @@ def in_frames(folder: Path) -> dict[str, bytes]:
 
 
 def lose_cluster(binaries: Path, work: Path, stack: ExitStack) -> tuple[dict[str, bytes], Any]:
-    """Returns the archive's objects, and a grant. The newest state is 120 parts old, as after an hour."""
+    """Returns the archive's objects, and a grant. The last 120 calls follow a whole state."""
     folder = work / "archive"
     folder.mkdir()
     upstream = Process(work / "upstream.log", binaries / "loadtest", "upstream").start(stack)

@@ -55,11 +55,10 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
         &[
             ("daemon/src/offline/backup/objects.rs", 1),
             ("daemon/src/offline/replay/usage.rs", 1),
-            ("daemon/src/offline/restore.rs", 5),
+            ("daemon/src/offline/restore.rs", 6),
             ("daemon/src/offline/restore/credentials.rs", 3),
             ("daemon/src/offline/restore/objects.rs", 3),
             ("subcommands/src/commands/backup.rs", 1),
-            ("archive/src/unpack/compare.rs", 1),
         ],
     ),
     (
@@ -88,6 +87,7 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
             ("state/src/known/table.rs", 2),
             ("state/src/lib.rs", 3),
             ("state/src/load.rs", 10),
+            ("state/src/load/changed_rows.rs", 1),
             ("state/src/locks/table.rs", 1),
             ("state/src/marks.rs", 3),
             ("state/src/scim/gaps.rs", 1),

@@ -12,6 +12,9 @@ use crate::layout::{OBJECT_BYTES_MAX, PART_BYTES_MAX, RECORDS};
 use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
 use crate::store::{ObjectStore, ObjectVersion, originals};
 
+/// Each attempt copies only what is new.
+const COPY_ATTEMPTS: u32 = 100;
+
 /// One audit log's objects in a folder or bucket.
 #[derive(Clone, Debug)]
 pub struct Archive {
@@ -20,6 +23,8 @@ pub struct Archive {
     pub(crate) log: String,
     /// How long new objects are locked, except for payloads.
     lock_period: Duration,
+    /// A reader ignores the records from this one on, and their checkpoints.
+    until: u64,
 }
 
 /// The bytes of a log file from an offset on.
@@ -37,6 +42,14 @@ pub(crate) struct FrameEnd {
     pub(crate) next: u64,
     /// The frame's hash, unless the log begins here.
     pub(crate) hash: Option<[u8; 32]>,
+}
+
+/// A place in a log file.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FilePosition {
+    pub(crate) offset: u64,
+    /// Only in a segment.
+    pub(crate) frame: Option<FrameEnd>,
 }
 
 impl FrameEnd {
@@ -67,7 +80,7 @@ impl Archive {
     /// `lock_period` matters only for writing to a bucket.
     #[must_use]
     pub fn new(store: Arc<dyn ObjectStore>, log_id: &str, lock_period: Duration) -> Self {
-        Self { store, log: layout::log_folder(log_id), lock_period }
+        Self { store, log: layout::log_folder(log_id), lock_period, until: u64::MAX }
     }
 
     /// Opens the log with this ID for reading, or the only log.
@@ -92,7 +105,7 @@ impl Archive {
         let folder = format!("{}/{}/", kind.folder(), self.log);
         let names = self.store.folders(&folder)?;
         let numbers = names.iter().filter_map(|name| layout::number(name, ""));
-        Ok(numbers.collect())
+        Ok(numbers.filter(|first| *first < self.until).collect())
     }
 
     /// A file's parts, ascending.
@@ -106,22 +119,57 @@ impl Archive {
         file: ArchivedFile,
         problems: &mut Vec<ObjectProblem>,
     ) -> Result<Vec<ObjectVersion>, ArchiveError> {
-        originals(&*self.store, &file.folder(&self.log), problems)
+        let mut objects = originals(&*self.store, &file.folder(&self.log), problems)?;
+        objects.retain(|it| layout::number(it.name(), NOTE).is_none_or(|size| size <= self.until));
+        Ok(objects)
+    }
+
+    /// The size of the newest checkpoint, going by its name.
+    pub(crate) fn signed_size(&self) -> Result<u64, ArchiveError> {
+        self.checkpoint_size(0)
     }
 
     /// The size of the checkpoint before the newest. An upload stores its checkpoint before its
     /// payloads, and the day keys of its last records can wait for the next. So only the records
     /// below this size must have both.
     pub(crate) fn settled_size(&self) -> Result<u64, ArchiveError> {
+        self.checkpoint_size(1)
+    }
+
+    fn checkpoint_size(&self, skipped: usize) -> Result<u64, ArchiveError> {
         let mut sizes = Vec::new();
         for segment in self.files(FileKind::Segment)?.into_iter().rev() {
             let objects = self.objects(ArchivedFile::Segment(segment), &mut Vec::new())?;
             sizes.extend(objects.iter().rev().filter_map(|it| layout::number(it.name(), NOTE)));
-            if let Some(size) = sizes.get(1) {
+            if let Some(size) = sizes.get(skipped) {
                 return Ok(*size);
             }
         }
         Ok(0)
+    }
+
+    /// The archive as it was at its checkpoint before the newest, if it has one.
+    pub fn before_last_checkpoint(&self) -> Result<Option<Self>, ArchiveError> {
+        let until = self.settled_size()?;
+        Ok((until > 0).then(|| Self { until, ..self.clone() }))
+    }
+
+    /// Repeats `copy` until no checkpoint has arrived meanwhile, and returns the newest's size. A
+    /// running cluster deletes a point's shards after a later checkpoint, so the copy has them.
+    pub(crate) fn between_checkpoints(
+        &self,
+        mut copy: impl FnMut() -> Result<(), ArchiveError>,
+    ) -> Result<u64, ArchiveError> {
+        let mut signed = self.signed_size()?;
+        for _ in 0..COPY_ATTEMPTS {
+            copy()?;
+            if std::mem::replace(&mut signed, self.signed_size()?) == signed {
+                return Ok(signed);
+            }
+        }
+        let why =
+            "the cluster uploads faster than its keys can be copied; raise `archive.interval`";
+        Err(ArchiveError::Store(why.to_owned()))
     }
 
     /// The bytes are checked only against their zstd checksum.
@@ -129,21 +177,23 @@ impl Archive {
         Ok(compression::read(&*self.store, &part.object, PART_BYTES_MAX)?.0)
     }
 
-    /// Passes each part's bytes to `take`. `before` is the end of the segment before, if it was
-    /// read. Returns the file's length, and a segment's end.
+    /// Passes the file's bytes from `start` on to `take`. Returns the file's length, and a
+    /// segment's end.
     pub(crate) fn each_part(
         &self,
         file: ArchivedFile,
         parts: &[Part],
-        before: Option<FrameEnd>,
+        start: FilePosition,
         mut take: impl FnMut(&[u8]) -> Result<(), ArchiveError>,
-    ) -> Result<(u64, Option<FrameEnd>), ArchiveError> {
-        let mut end = match file {
-            ArchivedFile::Segment(next) => Some(before.unwrap_or(FrameEnd { next, hash: None })),
-            ArchivedFile::Payloads(_) => None,
-        };
-        let mut length = 0;
+    ) -> Result<FilePosition, ArchiveError> {
+        let first = parts.partition_point(|part| part.offset <= start.offset).saturating_sub(1);
+        let parts = parts.get(first..).unwrap_or_default();
+        let mut length = parts.first().map_or(0, |part| part.offset.min(start.offset));
+        let mut end = start.frame;
         for (part, bytes) in fetch_each(parts, FETCHED_AT_ONCE, |part| self.read_part(part)) {
+            if end.is_some_and(|end| end.next >= self.until) {
+                break;
+            }
             if part.offset > length {
                 return Err(self.missing(file, length).into());
             }
@@ -152,16 +202,22 @@ impl Archive {
             if part.offset < length || length + bytes.len() as u64 > FILE_BYTES_MAX {
                 return Err(changed().into());
             }
-            if end.is_some() {
-                end = Some(FrameEnd::after(end, &bytes).ok_or_else(changed)?);
-            }
-            take(&bytes)?;
+            let skipped =
+                usize::try_from(start.offset.saturating_sub(length)).unwrap_or(usize::MAX);
             length += bytes.len() as u64;
+            let Some(wanted) = bytes.get(skipped..).filter(|it| skipped == 0 || !it.is_empty())
+            else {
+                continue;
+            };
+            if end.is_some() {
+                end = Some(FrameEnd::after(end, wanted).ok_or_else(changed)?);
+            }
+            take(wanted)?;
         }
-        if length == 0 {
-            return Err(self.missing(file, 0).into());
+        if length == 0 || length < start.offset {
+            return Err(self.missing(file, length).into());
         }
-        Ok((length, end))
+        Ok(FilePosition { offset: length, frame: end })
     }
 
     pub(crate) fn missing(&self, file: ArchivedFile, offset: u64) -> ObjectProblem {

@@ -1,5 +1,6 @@
 //! The errors of the archive, and the problems that a reader finds in its objects.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -57,16 +58,30 @@ impl ArchiveError {
 }
 
 /// Something that is wrong with one object.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the archive's object `{}` {fault}", key.escape_debug())]
 pub struct ObjectProblem {
     pub key: String,
     pub fault: ObjectFault,
 }
 
-/// Drops the delete markers of objects that only the records below `first_needed` need. A lifecycle
-/// rule adds those some days before it deletes an object.
-pub(crate) fn excuse_delete_markers(problems: &mut Vec<ObjectProblem>, first_needed: u64) {
+/// Adds the problem of an object to `problems`, and passes on any other error.
+pub(crate) fn note_problem<T>(
+    result: Result<T, ArchiveError>,
+    problems: &mut Vec<ObjectProblem>,
+) -> Result<Option<T>, ArchiveError> {
+    if let Err(ArchiveError::Object(problem)) = result {
+        problems.push(problem);
+        return Ok(None);
+    }
+    result.map(Some)
+}
+
+/// Drops repeated problems, and the delete markers of objects that only the records below
+/// `first_needed` need. A lifecycle rule adds those some days before it deletes an object.
+pub(crate) fn tidy_problems(problems: &mut Vec<ObjectProblem>, first_needed: u64) {
+    let mut seen = HashSet::new();
+    problems.retain(|problem| seen.insert(problem.clone()));
     problems.retain(|problem| {
         problem.fault != ObjectFault::DeleteMarked
             || record_of(&problem.key).is_none_or(|record| record >= first_needed)
@@ -74,7 +89,7 @@ pub(crate) fn excuse_delete_markers(problems: &mut Vec<ObjectProblem>, first_nee
 }
 
 /// What is wrong with an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 pub enum ObjectFault {
     #[error("is missing")]
     Missing,

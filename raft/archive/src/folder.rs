@@ -9,7 +9,7 @@ use std::time::Duration;
 use tollbook_audit::dir::sync_parents;
 
 use crate::compression::stored_bytes_max;
-use crate::error::{ArchiveError, ObjectFault};
+use crate::error::{ArchiveError, ObjectFault, ObjectProblem, note_problem};
 use crate::parallel::{at_once, fetch_each};
 use crate::store::{ObjectContent, ObjectStore, ObjectVersion, StoreUse};
 
@@ -24,14 +24,15 @@ impl FolderStore {
         Self(root.to_owned())
     }
 
-    /// Copies those of the objects, which are all under `prefix`, that this folder lacks.
+    /// Copies those of the objects, which are all under `prefix`, that this folder lacks. Returns
+    /// those that are gone or too large.
     pub(crate) fn copy_from(
         &self,
         store: &dyn ObjectStore,
         prefix: &str,
         objects: &[ObjectVersion],
         bytes_max: u64,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<Vec<ObjectProblem>, ArchiveError> {
         let present: BTreeSet<String> =
             self.versions(prefix)?.into_iter().map(|it| it.key).collect();
         let lacking: Vec<_> = objects.iter().filter(|it| !present.contains(&it.key)).collect();
@@ -39,7 +40,11 @@ impl FolderStore {
             let content = store.read(object, stored_bytes_max(bytes_max))?;
             self.create(&object.key, &content.bytes, None).map(drop)
         };
-        fetch_each(&lacking, at_once(bytes_max), copy).try_for_each(|(_, copied)| copied)
+        let mut problems = Vec::new();
+        for (_, copied) in fetch_each(&lacking, at_once(bytes_max), copy) {
+            note_problem(copied, &mut problems)?;
+        }
+        Ok(problems)
     }
 
     fn path(&self, key: &str) -> Result<PathBuf, ArchiveError> {

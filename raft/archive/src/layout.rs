@@ -3,6 +3,7 @@
 pub(crate) const RECORDS: &str = "records";
 pub(crate) const PAYLOADS: &str = "payloads";
 pub(crate) const STATE: &str = "state";
+pub(crate) const CHANGES: &str = "changes";
 pub(crate) const INDEX: &str = "index";
 pub(crate) const KEYS: &str = "keys";
 
@@ -10,8 +11,10 @@ pub(crate) const COMPRESSED: &str = ".zst";
 pub(crate) const EDGE: &str = "edge-";
 pub(crate) const NOTE: &str = ".note";
 
-/// The most bytes of a log file in one object, before compression.
+/// The most bytes of a log file or a shard in one object, before compression.
 pub(crate) const PART_BYTES_MAX: u64 = 8 << 20;
+/// The same for the changed rows of one point. More changes make it a whole state.
+pub(crate) const CHANGES_BYTES_MAX: u64 = 32 << 20;
 /// The same for any other object. It is below the 5 GB that S3 accepts in one request.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 1 << 30;
 /// No segment or payload file is longer.
@@ -74,12 +77,7 @@ pub(crate) fn edge_name(size: u64) -> String {
 pub(crate) fn record_of(key: &str) -> Option<u64> {
     let name = key.split('/').nth(2)?;
     let name = name.strip_prefix(EDGE).unwrap_or(name);
-    number(name.strip_suffix(COMPRESSED).unwrap_or(name), "")
-}
-
-/// The key of the state after `size` records.
-pub(crate) fn state_key(log: &str, size: u64) -> String {
-    format!("{STATE}/{log}/{size:020}{COMPRESSED}")
+    number(name.split(['-', '.']).next()?, "")
 }
 
 /// The number in a name of 20 digits and `suffix`.

@@ -10,9 +10,9 @@ mod folder;
 mod keys;
 mod layout;
 mod parallel;
+mod points;
 mod ranges;
 mod required;
-mod state;
 mod store;
 mod unpack;
 mod upload;
@@ -21,11 +21,13 @@ pub use self::archive::{Archive, Part};
 pub use self::download::download;
 pub use self::error::{ArchiveError, ObjectFault, ObjectProblem};
 pub use self::folder::FolderStore;
-pub use self::keys::{KeyChanges, KeyStore};
+pub use self::keys::KeyStore;
 pub use self::layout::{ArchivedFile, FileKind};
 pub use self::parallel::FETCHED_AT_ONCE;
+pub use self::points::POINT_ACTION;
 pub use self::ranges::RangeReader;
-pub use self::state::{ArchivedState, RECORD_ACTION, RowSnapshot, STORED_ACTION, StateRows};
 pub use self::store::{ObjectContent, ObjectStore, ObjectVersion, StoreUse};
-pub use self::unpack::{UnpackPurpose, Unpacked, is_archive, unpack, unpack_folder};
-pub use self::upload::{UploadSource, Uploader};
+pub use self::unpack::{ArchivedState, UnpackPurpose, Unpacked, is_archive, unpack, unpack_folder};
+pub use self::upload::{
+    DayKeyChanges, DayKeyWriter, PointWriter, StateRows, UploadSource, Uploader,
+};

@@ -3,14 +3,14 @@
 use std::thread;
 
 use crate::error::ArchiveError;
-use crate::layout::PART_BYTES_MAX;
+use crate::layout::CHANGES_BYTES_MAX;
 
-/// How many requests a command has in flight. Each can hold a part of 8 MiB.
+/// How many requests a command has in flight. Each can hold an object of 32 MiB.
 pub const FETCHED_AT_ONCE: usize = 32;
 
 /// The same for objects of up to `bytes_max`.
 pub(crate) const fn at_once(bytes_max: u64) -> usize {
-    if bytes_max <= PART_BYTES_MAX { FETCHED_AT_ONCE } else { 4 }
+    if bytes_max <= CHANGES_BYTES_MAX { FETCHED_AT_ONCE } else { 4 }
 }
 
 /// The results of `fetch` for each item, in order. Each group of `at_once` items is fetched when
@@ -33,7 +33,7 @@ fn fetch_group<T: Sync, R: Send>(
     thread::scope(|scope| {
         let start = |item| thread::Builder::new().spawn_scoped(scope, move || fetch(item));
         let threads: Vec<_> = items.iter().map(start).collect();
-        let failed = || ArchiveError::Store("cannot run a thread to read the archive".into());
+        let failed = || ArchiveError::Store("cannot run a thread for the archive".into());
         let results = threads.into_iter().map(|thread| thread.ok()?.join().ok());
         results.map(|result| result.unwrap_or_else(|| Err(failed()))).collect()
     })

@@ -1,6 +1,6 @@
 //! Reads from the signed records what the archive must have besides them, and what may be gone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::Deserialize;
@@ -9,7 +9,12 @@ use tollbook_audit::ARCHIVE_ACTOR;
 use tollbook_audit::dir::Records;
 use tollbook_audit::read::RecordKind;
 
-use crate::state::{RECORD_ACTION, STORED_ACTION};
+use crate::points::{POINT_ACTION, PointId};
+
+/// The `action` of the records in which versions 1.0.0 and 1.1.0 have the digest of a snapshot.
+const DIGEST_ACTION: &str = "archive_state";
+/// The same of the records which say that such a state is stored.
+const STORED_ACTION: &str = "archive_state_stored";
 
 pub(crate) const DAY_US: u64 = 86_400_000_000;
 /// An idle cluster writes a record every hour, and its payloads expire meanwhile.
@@ -35,9 +40,11 @@ struct CustodyFields {
 pub(crate) struct RequiredObjects {
     /// The first record that was not pruned. An eviction is no pruning: it relies on the archive.
     pub(crate) pruned_before: u64,
-    /// The digests of all states and secrets, as `sha256=HEX`.
-    pub(crate) digests: BTreeSet<String>,
-    /// The size of each state that was stored, with the index of the record that says so.
+    /// Each point, with the index of its first record.
+    pub(crate) points: BTreeMap<PointId, u64>,
+    /// The same for the digests of snapshots, as `sha256=HEX`.
+    pub(crate) digests: BTreeMap<String, u64>,
+    /// The size of each snapshot that was stored, with the index of the record that says so.
     pub(crate) states: Vec<(u64, u64)>,
     /// The grants and days whose keys were erased, each with the index of that record.
     pub(crate) erased: BTreeMap<(String, u64), u64>,
@@ -71,8 +78,12 @@ impl RequiredObjects {
             self.pruned_before = self.pruned_before.max(record.before.as_u64().unwrap_or(0));
         } else if kind == RecordKind::Erase {
             self.erased.insert((record.grant, record.day / DAY_US), index);
-        } else if kind == RecordKind::Access && record.action == RECORD_ACTION {
-            self.digests.insert(record.query);
+        } else if kind == RecordKind::Access && record.action == POINT_ACTION {
+            if let Some(point) = PointId::of_query(&record.query) {
+                self.points.entry(point).or_insert(index);
+            }
+        } else if kind == RecordKind::Access && record.action == DIGEST_ACTION {
+            self.digests.insert(record.query, index);
         } else if kind == RecordKind::Access && record.action == STORED_ACTION {
             let size = record.query.strip_prefix("size=").and_then(|size| size.parse().ok());
             self.states.extend(size.map(|size| (size, index)));

@@ -1,45 +1,51 @@
 //! Turns an archive into the files of a backup, which every reader and verifier can open.
 
 mod compare;
+mod legacy;
+mod points;
 mod recent;
+mod state_file;
 
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
-
 use tollbook_audit::dir::{TileWriter, TreeEdge};
 use tollbook_audit::layout as local;
 use tollbook_audit::payload::{EXPIRED_FILE, format_expired};
 use tollbook_audit::tree::Tree;
-use tollbook_state::{DiskDayKey, State, codec, join_archived_rows};
+use tollbook_state::codec;
 
-use crate::archive::{Archive, FrameEnd, Part, parts_among};
-use crate::error::{ArchiveError, ObjectFault, ObjectProblem, excuse_delete_markers};
+use crate::archive::{Archive, FilePosition, FrameEnd, Part, parts_among};
+use crate::error::{ArchiveError, ObjectFault, ObjectProblem, tidy_problems};
 use crate::folder::FolderStore;
 use crate::keys::KeyStore;
 use crate::layout::{self, ArchivedFile, FileKind, NOTE, RECORDS, TEXT_BYTES_MAX, edge_name};
 use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
 use crate::required::RequiredObjects;
-use crate::state::{ArchivedState, newest_recorded};
 use crate::store::{ObjectStore, ObjectVersion};
-
-/// The state's file in a backup.
-const STATE_FILE: &str = "state";
 
 /// What an archive is unpacked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnpackPurpose {
-    /// The newest state and the records after it.
+    /// The newest point and the records after it.
     RestoreRecent,
-    /// All records and the newest state.
+    /// All records and the newest point.
     Restore,
     /// Also the payloads.
     Read,
-    /// Also all checkpoints and states. Any object that the records require must exist.
+    /// Also all checkpoints and points. Any object that the records require must exist.
     Verify,
+}
+
+/// Where rows stand in the audit log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArchivedState {
+    /// The number of records whose changes they include.
+    pub size: u64,
+    /// The index of the record with their hash. Trust them only if a checkpoint covers that record.
+    pub recorded_at: u64,
 }
 
 /// What an archive had. Nothing has been checked against a trust file yet.
@@ -51,10 +57,16 @@ pub struct Unpacked {
     pub first_record: u64,
     /// After [`UnpackPurpose::RestoreRecent`]: the state's tree of the records before that one.
     pub tree_before: Option<Tree>,
-    /// The newest state, which is then in the file `state`.
+    /// The newest rows that could be loaded, which are then in the file `state`.
     pub state: Option<ArchivedState>,
-    /// The newest credentials and known values, which are part of that file.
+    /// The credentials and known values in that file, unless any of them is lost.
     pub secrets: Option<ArchivedState>,
+    /// Version 1.0.0 or 1.1.0 wrote the rows. They are up to an hour older than the secrets.
+    pub is_legacy: bool,
+    /// The signed records name a newer point, which `problems` keep from being loaded.
+    pub is_behind: bool,
+    /// The keys of points that no signed record names. An interrupted upload leaves one.
+    pub unrecorded: Vec<String>,
     /// When verifying: the payloads and day keys from this record on may not be uploaded yet.
     pub settled: u64,
     /// The objects that somebody has changed, deleted or overwritten, as far as they could be done
@@ -91,56 +103,43 @@ pub fn unpack(
     fs::create_dir_all(into).map_err(ArchiveError::at(into))?;
     // Asked first, so that the listings below have all that these records require.
     let settled = if purpose == UnpackPurpose::Verify { archive.settled_size()? } else { 0 };
+    let copies = tempfile::tempdir_in(into).map_err(ArchiveError::at(into))?;
+    let local = FolderStore::new(copies.path());
+    let mut problems = Vec::new();
+    let keys_as_of = archive.between_checkpoints(|| {
+        if let Some(store) = keys.clone() {
+            tell("fetching the keys");
+            problems = KeyStore::list(store, &archive.log)?.copy_to(&local)?;
+        }
+        Ok(())
+    })?;
     let mut unpacking = Unpacking {
         archive,
         purpose,
         into,
         log: into.join("log"),
-        problems: Vec::new(),
+        keys: KeyStore::list(Arc::new(local), &archive.log)?,
+        keys_as_of,
+        // Version 1.1.0 stores a state after the record of its digest, so these come first.
+        states: archive.states(&mut problems)?,
+        required: RequiredObjects::default(),
+        problems,
+        unrecorded: Vec::new(),
         next_part: None,
+        tree_before: None,
         signed: 0,
         settled,
     };
-    // A snapshot is stored after the record of its digest, so these are read before the records.
-    let states = archive.states(&mut unpacking.problems)?;
-    let copies = tempfile::tempdir_in(into).map_err(ArchiveError::at(into))?;
-    let local = FolderStore::new(copies.path());
-    if let Some(store) = keys {
-        KeyStore::list(store, &archive.log)?.copy_to(&local)?;
-    }
-    let keys = KeyStore::list(Arc::new(local), &archive.log)?;
-    let tree_before = match purpose {
-        UnpackPurpose::RestoreRecent => unpacking.recent_records(&states, tell)?,
-        UnpackPurpose::Read | UnpackPurpose::Restore | UnpackPurpose::Verify => None,
-    };
-    let first_record = match &tree_before {
-        Some(tree) => tree.size(),
-        None => unpacking.records(tell)?,
-    };
-    let required = RequiredObjects::read(into, first_record, unpacking.signed);
-    let (state, secrets) = unpacking.state(&states, &keys, &required)?;
-    if purpose == UnpackPurpose::Verify {
-        let stored = read_state(into)?;
-        let retained = unpacking.first_retained(&required, &stored, &keys)?;
-        unpacking.payloads(retained, tell)?;
-        tell("comparing the payloads, keys and states with the records");
-        let keys = Some((&keys, &stored)).filter(|_| state.is_some() && !keys.is_empty());
-        unpacking.compare_private_rows(state, settled, keys);
-        let first = retained.max(first_record).max(required.pruned_before);
-        unpacking.compare_payloads((first, settled), &required, keys);
-        unpacking.compare_states(&states, settled, &required)?;
-    } else if purpose == UnpackPurpose::Read {
-        unpacking.payloads(keys.expired_before(), tell)?;
-    }
-    excuse_delete_markers(&mut unpacking.problems, required.pruned_before);
+    let unpacked = unpacking.run(tell)?;
+    let Unpacking { mut problems, unrecorded, tree_before, required, .. } = unpacking;
+    tidy_problems(&mut problems, required.pruned_before);
     Ok(Unpacked {
         log: archive.log.clone(),
-        first_record,
         tree_before,
-        state,
-        secrets,
+        unrecorded,
         settled,
-        problems: unpacking.problems,
+        problems,
+        ..unpacked
     })
 }
 
@@ -149,7 +148,18 @@ struct Unpacking<'a> {
     purpose: UnpackPurpose,
     into: &'a Path,
     log: PathBuf,
+    /// A copy of the erasable objects.
+    keys: KeyStore,
+    /// The size of the newest checkpoint when they were copied. Later points may need other shards.
+    keys_as_of: u64,
+    /// The objects under `state/`, oldest first.
+    states: Vec<ObjectVersion>,
+    /// According to the records that are unpacked.
+    required: RequiredObjects,
     problems: Vec<ObjectProblem>,
+    unrecorded: Vec<String>,
+    /// See [`Unpacked::tree_before`].
+    tree_before: Option<Tree>,
     /// The key that a further part of the last segment would have.
     next_part: Option<String>,
     /// The size of the newest checkpoint so far.
@@ -159,6 +169,47 @@ struct Unpacking<'a> {
 }
 
 impl Unpacking<'_> {
+    fn run(&mut self, tell: &mut dyn FnMut(&str)) -> Result<Unpacked, ArchiveError> {
+        let is_recent = self.purpose == UnpackPurpose::RestoreRecent;
+        let mut first_record = if is_recent { 0 } else { self.all_records(tell)? };
+        let rows = self.newest_rows(tell)?;
+        if is_recent {
+            first_record = match self.tree_before.as_ref().filter(|_| rows.is_some()) {
+                Some(tree) => tree.size(),
+                None => self.all_records(tell)?,
+            };
+        }
+        let mut unpacked = Unpacked { first_record, ..Unpacked::default() };
+        unpacked.is_behind = self.name_newer_point(rows.as_ref().map_or(0, |it| it.state.size));
+        let mut state = None;
+        if let Some(rows) = rows {
+            unpacked.state = Some(rows.state);
+            unpacked.secrets = rows.secrets;
+            unpacked.is_legacy = rows.is_legacy;
+            state = self.write_state(rows.rows)?;
+        }
+        match self.purpose {
+            UnpackPurpose::Verify => self.compare(&unpacked, state.as_ref(), tell)?,
+            UnpackPurpose::Read => self.payloads(self.keys.expired_before(), tell)?,
+            UnpackPurpose::Restore | UnpackPurpose::RestoreRecent => {}
+        }
+        Ok(unpacked)
+    }
+
+    /// Returns the first record's index.
+    fn all_records(&mut self, tell: &mut dyn FnMut(&str)) -> Result<u64, ArchiveError> {
+        self.forget_records();
+        let first = self.records(tell)?;
+        self.required = RequiredObjects::read(self.into, first, self.signed);
+        Ok(first)
+    }
+
+    fn forget_records(&mut self) {
+        drop(fs::remove_dir_all(&self.log));
+        self.signed = 0;
+        self.tree_before = None;
+    }
+
     /// Returns the first record's index.
     fn records(&mut self, tell: &mut dyn FnMut(&str)) -> Result<u64, ArchiveError> {
         let segments = self.archive.files(FileKind::Segment)?;
@@ -201,31 +252,33 @@ impl Unpacking<'_> {
 
     /// Saves a segment that follows `before`, and returns its end.
     fn segment(&mut self, first: u64, before: FrameEnd) -> Result<FrameEnd, ArchiveError> {
-        let file = ArchivedFile::Segment(first);
-        let objects = self.archive.objects(file, &mut self.problems)?;
-        // A crash can leave an empty folder.
-        if objects.is_empty() {
-            return Ok(before);
-        }
-        let path = self.log.join(local::SEGMENTS).join(local::segment_name(first));
-        let (length, end) =
-            self.write_file(file, &parts_among(file, &objects), Some(before), &path)?;
-        self.end_segment(file, &objects, length, end.unwrap_or(before))
+        self.segment_from(ArchivedFile::Segment(first), 0, before)
     }
 
-    /// Saves a segment's checkpoints, and checks that its `length` bytes have all that they cover.
-    fn end_segment(
+    /// Saves the frames from `offset` on as a segment, with the checkpoints that end in them.
+    fn segment_from(
         &mut self,
         file: ArchivedFile,
-        objects: &[ObjectVersion],
-        length: u64,
-        end: FrameEnd,
+        offset: u64,
+        before: FrameEnd,
     ) -> Result<FrameEnd, ArchiveError> {
-        self.signed = self.checkpoint(objects)?.unwrap_or(self.signed);
-        if self.signed > end.next {
-            return Err(self.archive.missing(file, length).into());
+        let objects = self.archive.objects(file, &mut self.problems)?;
+        // A crash can leave an empty folder.
+        if objects.is_empty() && offset == 0 {
+            return Ok(before);
         }
-        self.next_part = Some(file.part_key(&self.archive.log, length));
+        let path = self.log.join(local::SEGMENTS).join(local::segment_name(before.next));
+        let start = FilePosition { offset, frame: Some(before) };
+        let written = self.write_file(file, &parts_among(file, &objects), start, &path)?;
+        if written.offset == offset {
+            fs::remove_file(&path).map_err(ArchiveError::at(&path))?;
+        }
+        let end = written.frame.unwrap_or(before);
+        self.signed = self.checkpoint(&objects)?.unwrap_or(self.signed);
+        if self.signed > end.next {
+            return Err(self.archive.missing(file, written.offset).into());
+        }
+        self.next_part = Some(file.part_key(&self.archive.log, written.offset));
         Ok(end)
     }
 
@@ -274,12 +327,12 @@ impl Unpacking<'_> {
         &self,
         file: ArchivedFile,
         parts: &[Part],
-        before: Option<FrameEnd>,
+        start: FilePosition,
         path: &Path,
-    ) -> Result<(u64, Option<FrameEnd>), ArchiveError> {
+    ) -> Result<FilePosition, ArchiveError> {
         let mut out = create(path)?;
         let take = |bytes: &[u8]| out.write_all(bytes).map_err(ArchiveError::at(path));
-        self.archive.each_part(file, parts, before, take)
+        self.archive.each_part(file, parts, start, take)
     }
 
     /// A payload file with a bad part is saved up to that part.
@@ -300,7 +353,8 @@ impl Unpacking<'_> {
             tell(&format!("payload file {} of {}", done + 1, files.len()));
             let file = ArchivedFile::Payloads(number);
             let parts = parts_among(file, &self.archive.objects(file, &mut self.problems)?);
-            match self.write_file(file, &parts, None, &folder.join(local::payload_name(number))) {
+            let path = folder.join(local::payload_name(number));
+            match self.write_file(file, &parts, FilePosition::default(), &path) {
                 Err(ArchiveError::Object(problem)) if !parts.is_empty() => {
                     self.problems.push(problem);
                 }
@@ -310,53 +364,6 @@ impl Unpacking<'_> {
         }
         Ok(())
     }
-
-    fn state(
-        &mut self,
-        states: &[(u64, ObjectVersion)],
-        keys: &KeyStore,
-        required: &RequiredObjects,
-    ) -> Result<(Option<ArchivedState>, Option<ArchivedState>), ArchiveError> {
-        let log = (self.into, self.signed);
-        let (states, problems) = (states.iter().map(|(size, it)| (*size, it)), &mut self.problems);
-        let Some((mut state, mut rows)) =
-            newest_recorded(&*self.archive.store, states, log, problems)?
-        else {
-            return Ok((None, None));
-        };
-        let private = keys.private(state.size);
-        if let Some((found, private)) = newest_recorded(keys.store(), private, log, problems)? {
-            state.recorded_at = state.recorded_at.max(found.recorded_at);
-            rows.extend(private);
-        }
-        let secrets = newest_recorded(keys.store(), keys.secrets(), log, problems)?;
-        let (secrets, secret_rows) = secrets.unzip();
-        rows.extend(secret_rows.into_iter().flatten());
-        // A copy of the keys can be older than the records.
-        let mut day_keys = keys.day_keys(problems)?;
-        day_keys.retain(|DiskDayKey { grant, day, .. }| {
-            let day = u64::from(*day);
-            let erased = required.erased.get(&(String::from_utf8_lossy(&grant.0).into(), day));
-            // A later erasure may have happened since the keys were read.
-            if let Some(record) = erased.filter(|record| **record < self.settled) {
-                problems.push(ObjectFault::HasErasedKey(*record).of(&keys.day_key_pattern(day)));
-            }
-            erased.is_none()
-        });
-        let mut bytes = join_archived_rows(rows, day_keys);
-        bytes.extend(Sha256::digest(&bytes));
-        write(&self.into.join(STATE_FILE), &bytes)?;
-        Ok((Some(state), secrets))
-    }
-}
-
-/// The state that was unpacked, or an empty one if the archive has none that can be read.
-fn read_state(into: &Path) -> Result<State, ArchiveError> {
-    let path = into.join(STATE_FILE);
-    let bytes = if path.exists() { fs::read(&path) } else { Ok(Vec::new()) };
-    let bytes = bytes.map_err(ArchiveError::at(&path))?;
-    let state = bytes.split_last_chunk::<32>().and_then(|(it, _)| State::from_bytes(it).ok());
-    Ok(state.unwrap_or_default())
 }
 
 fn create(path: &Path) -> Result<File, ArchiveError> {

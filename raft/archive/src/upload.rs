@@ -4,7 +4,10 @@
 //! part before it ends. All nodes have the same bytes. So two writers cannot leave a gap or an
 //! overlap, and the archive itself says where the next one continues.
 
+mod day_keys;
 mod payloads;
+mod points;
+mod shards;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -17,7 +20,9 @@ use tollbook_audit::note::{Checkpoint, Note};
 use tollbook_audit::{Micros, layout as local};
 use tollbook_state::codec;
 
+pub use self::day_keys::{DayKeyChanges, DayKeyWriter, StateRows};
 use self::payloads::PayloadPosition;
+pub use self::points::PointWriter;
 use crate::archive::{Archive, FrameEnd};
 use crate::compression::compress;
 use crate::error::{ArchiveError, ObjectFault};

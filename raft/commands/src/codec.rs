@@ -139,6 +139,13 @@ pub fn encode_rows(rows: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
     })
 }
 
+/// Reads the first row that [`encode_rows`] wrote, and removes it from `bytes`.
+pub fn take_row<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), CodecError> {
+    let (row, rest) = postcard::take_from_bytes(bytes).map_err(|_| CodecError::Malformed)?;
+    *bytes = rest;
+    Ok(row)
+}
+
 /// Encodes a value behind the version byte.
 ///
 /// # Panics

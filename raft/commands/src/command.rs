@@ -672,10 +672,7 @@ impl Command {
             Self::Admin(command) => command.version(),
             Self::Export(command) => command.version(),
             Self::Team(command) => command.version(),
-            Self::Lock(command) if matches!(**command, LockCommand::AddForName { .. }) => {
-                RELEASE_1_2
-            }
-            Self::Lock(_) => LOCKS,
+            Self::Lock(command) => command.version(),
             Self::Issuer(_) => IDENTITY,
             Self::LogKeyRotate(_) | Self::AdminTokenRotate(_) => CUSTODY,
             Self::Known(_) => KNOWN_VALUES,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use tollbook_state::command::{Command, Micros};
-use tollbook_state::{State, Topic};
+use tollbook_state::{ChangedRows, State, Topic};
 
 use crate::batch::{CommandQueue, Committing};
 use crate::change_feed::{ChangeFeed, ChangePublisher};
@@ -71,6 +71,20 @@ impl Replica {
     #[must_use]
     pub fn copy(&self) -> State {
         self.read(State::clone)
+    }
+
+    /// A [copy](Self::copy), with the result of [`State::take_changed_rows`] at the same entry.
+    #[must_use]
+    pub fn copy_with_changes(&self) -> (State, Option<ChangedRows>) {
+        // An entry that is being applied to a copy will bring these rows back, which does no harm.
+        let mut state = self.state.write();
+        let changed = state.take_changed_rows();
+        (state.clone(), changed)
+    }
+
+    /// Ends the work that [`Self::copy_with_changes`] has begun.
+    pub fn stop_noting_rows(&self) {
+        self.state.write().stop_noting_rows();
     }
 
     /// Like [`Self::read`], on a [copy](Self::copy).

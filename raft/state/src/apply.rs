@@ -372,6 +372,7 @@ impl State {
             entry.dirty.iter().map(|row| (row.key(), self.value(row))).collect();
         writes.append(&mut entry.disk_writes);
         self.digest_writes(&mut writes);
+        self.tracker.note(&entry);
         for row in &entry.dirty {
             self.add_topics(row, &mut entry.changed);
         }

@@ -86,8 +86,8 @@ pub use effects::{
     Unauthorised, Write,
 };
 pub use load::{
-    ArchivedRows, DAY_KEY_INDEX_ROWS, LoadError, RowKind, SECRET_ROWS, StateLoader,
-    digest_of_objects, join_archived_rows,
+    ArchivePlace, ChangedRows, DAY_KEY_INDEX_ROWS, DayKeyIndex, HEAD_ROW, LoadError, RowId,
+    RowKind, StateLoader, digest_of_objects,
 };
 pub use rows::console::{BreakGlassUse, ChangeRequest, RequestBasis, TeamOrigin};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
@@ -205,6 +205,7 @@ pub struct State {
     access_ends: KeyTable<(Micros, GrantId)>,
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
+    tracker: load::changed_rows::RowTracker,
     /// Only in tests.
     lowered_limit: Option<SystemLimit>,
 }

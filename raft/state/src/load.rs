@@ -1,6 +1,7 @@
 //! Loads the state from stored rows, converts it back to rows, and computes its digest.
 
 mod archive;
+pub(crate) mod changed_rows;
 mod kinds;
 
 use alloc::string::String;
@@ -25,7 +26,8 @@ use crate::rows::{
 use crate::settings::SettingRow;
 use crate::{Destination, DiskDayKey, ShadowPolicy, State, codec, rows};
 
-pub use self::archive::{ArchivedRows, DAY_KEY_INDEX_ROWS, SECRET_ROWS, join_archived_rows};
+pub use self::archive::{ArchivePlace, DAY_KEY_INDEX_ROWS, DayKeyIndex, HEAD_ROW, RowId};
+pub use self::changed_rows::ChangedRows;
 pub use self::kinds::RowKind;
 
 /// Why stored rows cannot be loaded. The node must not serve.
@@ -151,19 +153,22 @@ impl State {
         let body = codec::body(bytes).map_err(LoadError::Image)?;
         let (rows, mut rest): (Vec<_>, _) = postcard::take_from_bytes(body).map_err(malformed)?;
         let mut state = Self::load(rows.into_iter())?;
+        let mut day_keys = Vec::new();
         while !rest.is_empty() {
             let (key, value): (&[u8], &[u8]);
             ((key, value), rest) = postcard::take_from_bytes(rest).map_err(malformed)?;
             let row = DiskDayKey::decode(key, value);
             let row = row.ok_or_else(|| LoadError::UnknownRow { key: key.to_vec() })?;
-            state.hold_day_key(row);
+            day_keys.push(row);
         }
+        state.hold_day_keys(day_keys);
         Ok(state)
     }
 
-    /// Holds a backup's next day key in memory, where [`Self::day_key`] finds it.
-    pub fn hold_day_key(&mut self, key: DiskDayKey) {
-        self.sealed_keys.backed_up.push(key);
+    /// Holds a backup's day keys in memory, where [`Self::day_key`] finds them.
+    pub fn hold_day_keys(&mut self, mut keys: Vec<DiskDayKey>) {
+        keys.sort_unstable_by_key(|key| (key.grant, key.day));
+        self.sealed_keys.backed_up = keys;
     }
 
     /// For each grant, policy and server: its kind (`grant`, `policy`, `server`), its ID as written

@@ -94,7 +94,10 @@ impl State {
         command: LockCommand,
     ) -> CommandStepResult {
         match command {
-            LockCommand::Add { actor, terms } => self.lock_add(entry, &actor, terms),
+            LockCommand::Add { actor, terms } => self.lock_add(entry, &actor, terms, entry.t),
+            LockCommand::Restore { actor, terms, placed } => {
+                self.lock_add(entry, &actor, terms, placed)
+            }
             LockCommand::AddForName { actor, mut terms, user } => {
                 within("user", user.len(), limits::NAME_BYTES)?;
                 if self.user_named(&user).is_none() {
@@ -103,7 +106,8 @@ impl State {
                 // A lock that is refused leaves no user behind.
                 let saved = (self.clone(), entry.clone());
                 terms.target.user = self.register_user(entry, &user, None);
-                self.lock_add(entry, &actor, terms).inspect_err(|_| (*self, *entry) = saved)
+                self.lock_add(entry, &actor, terms, entry.t)
+                    .inspect_err(|_| (*self, *entry) = saved)
             }
             LockCommand::SetEnd { actor, id, until } => {
                 let mut lock = self.lock(id).ok_or(CommandResult::NotFound)?.clone();
@@ -125,7 +129,13 @@ impl State {
     }
 
     /// `Conflict`: another lock has this ID.
-    fn lock_add(&mut self, entry: &mut Entry, actor: &str, terms: LockTerms) -> CommandStepResult {
+    fn lock_add(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        terms: LockTerms,
+        placed: Micros,
+    ) -> CommandStepResult {
         within("author", terms.author.len(), limits::NAME_BYTES)?;
         within("reason", terms.reason.len(), limits::REASON_BYTES)?;
         let tool = terms.target.tool.as_ref();
@@ -150,7 +160,7 @@ impl State {
         {
             return Err(self.full(Bound::Locks));
         }
-        let (id, placed) = (terms.id, entry.t);
+        let id = terms.id;
         self.store_lock(entry, actor, AdminAction::LockAdd, id, Some(StoredLock { terms, placed }))
     }
 

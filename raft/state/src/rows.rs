@@ -231,6 +231,12 @@ pub struct Credential {
 }
 
 impl Credential {
+    /// False in an archived state whose erasable objects lack the value.
+    #[must_use]
+    pub fn has_value(&self) -> bool {
+        !self.sealed.is_empty()
+    }
+
     /// Whether the credential was obtained by OAuth, and not set by hand.
     #[must_use]
     pub fn is_oauth(&self) -> bool {

@@ -1,9 +1,11 @@
 //! Continuous archiving to a folder. `tests/custody` has the tests with a real bucket.
 
+mod damage;
 mod evidence;
+mod legacy;
 mod private;
 mod recent;
-mod replay;
+mod tail;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,9 +13,10 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use tollbook_archive::{ObjectFault, UnpackPurpose, unpack_folder};
+use tollbook_archive::{ObjectFault, POINT_ACTION, UnpackPurpose, unpack_folder};
 use tollbook_audit::dir::{Records, segments};
 use tollbook_audit::layout::segment_name;
+use tollbook_audit::read::RecordKind;
 use tollbook_daemon::offline::backup::read_state;
 use tollbook_kit::{Node, assert_has, code, eventually, run, stderr, stdout};
 
@@ -56,10 +59,16 @@ impl Archiving {
         (code(&output), stdout(&output) + &stderr(&output))
     }
 
+    /// Waits until the archive has all records that this node has now, and returns their number.
+    fn wait_for_records(&self, node: usize) -> u64 {
+        let size = Records::open(&self.fixture.nodes[node].dir, 0).unwrap().count() as u64;
+        eventually(|| (signed_size(self.folder.path()) >= size).then_some(size))
+    }
+
     /// Waits until the archive verifies, and has all that this node has now.
     fn wait_for(&self, node: usize) -> Value {
-        let records = Records::open(&self.fixture.nodes[node].dir, 0).unwrap();
-        let size = records.count() as u64;
+        wait_for_rows(&self.fixture.nodes[node].dir, self.folder.path());
+        let size = self.wait_for_records(node);
         let from = self.folder.path().display().to_string();
         eventually(|| {
             let output = run(&["archive", "verify", "--url", &from, "--output", "json"]);
@@ -79,6 +88,7 @@ impl Archiving {
         self.fixture.nodes[leader].terminate();
         self.fixture.nodes[leader].restart();
         eventually(|| (self.files("state").len() > before).then_some(()));
+        self.wait_for_records(leader);
     }
 
     fn leader(&self) -> usize {
@@ -108,13 +118,56 @@ impl Archiving {
         files_in(&self.folder.path().join(kind))
     }
 
+    fn shards(&self) -> Vec<PathBuf> {
+        self.files("keys")
+            .into_iter()
+            .filter(|it| it.to_string_lossy().contains("-shard-"))
+            .collect()
+    }
+
+    /// Returns the exit code and the output of a restore whose node is not started.
+    fn try_restore(&self, flags: &str) -> (i32, String) {
+        let dir = self.fixture.home.path().join("tried");
+        let result = self.run(&format!(
+            "archive restore --url ARCHIVE --grants keep --dir {} {flags}",
+            dir.display()
+        ));
+        if result.0 == 0 {
+            fs::remove_dir_all(dir).unwrap();
+        }
+        result
+    }
+
     fn seal_key(&self) -> String {
         let file = self.fixture.nodes[0].dir.join("keys/seal.key");
         format!("--seal-key {}", file.display())
     }
 }
 
-fn files_in(folder: &Path) -> Vec<PathBuf> {
+/// The size of an archive's newest checkpoint.
+pub(crate) fn signed_size(archive: &Path) -> u64 {
+    let size = |file: &PathBuf| file.file_name()?.to_str()?.strip_suffix(".note")?.parse().ok();
+    files_in(&archive.join("records")).iter().filter_map(size).max().unwrap_or(0)
+}
+
+/// Waits until the archive has a point that includes every change and call in this data directory.
+pub(crate) fn wait_for_rows(data: &Path, archive: &Path) {
+    let records = || Records::open(data, 0).unwrap().map_while(Result::ok);
+    let kinds = [RecordKind::Admin, RecordKind::Intent, RecordKind::Outcome];
+    let changes = records().filter(|(_, record)| kinds.iter().any(|kind| kind.is_of(record)));
+    let last = changes.last().map_or(0, |(index, _)| index);
+    let is_later_point = |record: &[u8]| {
+        let record: Value = serde_json::from_slice(record).unwrap();
+        let query = record["query"].as_str().filter(|_| record["action"] == POINT_ACTION);
+        let size = query.and_then(|it| it.split(' ').nth(1)?.strip_prefix("size=")?.parse().ok());
+        size > Some(last)
+    };
+    let later = || records().find(|(index, record)| *index > last && is_later_point(record));
+    let (recorded_at, _) = eventually(later);
+    eventually(|| (signed_size(archive) > recorded_at).then_some(()));
+}
+
+pub(crate) fn files_in(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let visible = entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
     let below = |path: PathBuf| {
@@ -159,22 +212,72 @@ fn the_next_leader_continues_and_the_parts_are_the_nodes_files() {
 }
 
 #[test]
-fn a_restore_starts_locked_and_has_the_changes_after_the_state() {
+fn a_restore_starts_locked_and_has_the_changes_after_the_whole_state() {
     let mut it = Archiving::of(1);
     it.pay(0);
     it.archive_state();
     it.fixture.run("grant revoke s", 0);
     it.fixture.run("credential set later --from env:VALUE", 0);
     it.wait_for(0);
-    // Credentials are uploaded a moment after the records.
-    let node = eventually(|| {
-        let (node, shown) = it.restore();
-        (shown["missing_changes"] == json!([])).then_some(node)
-    });
+    let (node, shown) = it.restore();
+    assert_eq!(shown["missing_changes"], json!([]));
     let credentials = stdout(&node.run(&["credential", "list"]));
     assert!(credentials.contains("api") && credentials.contains("later"), "{credentials}");
     assert_eq!(node.json(&["lock", "list"]).as_array().unwrap().len(), 1);
     assert_has(&it.agent.at(&node).call("pay", &json!({})), "revoked");
+}
+
+#[test]
+fn locks_keep_their_times_and_the_next_steps_show_until_calls_are_unlocked() {
+    let it = Archiving::of(1);
+    let lock = it.fixture.json("lock add --user ann --tool pay --for 1h --reason test");
+    it.wait_for(0);
+    let (node, shown) = it.restore();
+    let locks = node.json(&["lock", "list"]);
+    assert!(locks.as_array().unwrap().contains(&lock), "{lock} {locks}");
+
+    let steps = Vec::from_iter(shown["next_steps"].as_array().unwrap().iter().map(Value::as_str));
+    let status = stdout(&node.run(&["status"])).split_whitespace().collect::<Vec<_>>().join(" ");
+    for (step, first_word) in steps.iter().zip(["start", "add", "review", "remove"]) {
+        assert!(step.unwrap().starts_with(first_word), "{steps:?}");
+        assert_eq!(status.contains(step.unwrap()), first_word != "start", "{status}");
+    }
+    node.json(&["lock", "remove", "00000000"]);
+    assert!(!stdout(&node.run(&["status"])).contains("recovery"));
+}
+
+#[test]
+fn an_upload_has_only_what_has_changed_and_an_idle_cluster_has_none() {
+    let it = Archiving::of(1);
+    let secret = "s".repeat(4000);
+    let set = |name: &str| {
+        let set = it.fixture.nodes[0]
+            .run_with(&["credential", "set", name, "--from", "env:VALUE"], &secret);
+        assert_eq!(code(&set), 0, "{set:?}");
+    };
+    (0..50).for_each(|number| set(&format!("key{number}")));
+    it.wait_for(0);
+    let shards = || it.shards().len();
+    let before = (it.files(""), shards());
+    assert!(before.1 > 4, "{before:?}");
+
+    set("key7");
+    it.wait_for(0);
+    eventually(|| (shards() == before.1).then_some(()));
+    let after = it.files("");
+    let new = after.iter().filter(|file| !before.0.contains(file));
+    let bytes: u64 = new.map(|file| file.metadata().unwrap().len()).sum();
+    assert!(bytes < 80_000, "{bytes}");
+    it.wait_for(0);
+    assert_eq!(
+        it.files("changes").len(),
+        after.iter().filter(|it| it.to_string_lossy().contains("/changes/")).count()
+    );
+
+    // A running cluster replaces a shard that somebody has deleted.
+    fs::remove_file(&it.shards()[0]).unwrap();
+    eventually(|| (it.run("archive verify --url ARCHIVE").0 == 0).then_some(()));
+    assert_eq!(it.restore().1["credentials"], 51);
 }
 
 #[test]
@@ -208,7 +311,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     it.wait_for(0);
     // Write-once storage has no credential either.
     secrets.extend(state.credentials().map(|one| one.sealed.clone()));
-    for kind in ["records", "payloads", "state"] {
+    for kind in ["records", "payloads", "state", "changes"] {
         assert_eq!(holders(&secrets, kind), 0, "{kind}");
     }
 }
@@ -281,7 +384,7 @@ fn both_verifiers_name_what_the_records_require_and_the_archive_lacks() {
         (gone().chain([(&expired, Some(Vec::new()))]).collect(), "says that payloads have expired"),
         (vec![(day, None)], "lacks a key that was not erased"),
         (vec![(states.last().unwrap(), None)], "is missing"),
-        (vec![(&states[0], content(day))], "has no digest"),
+        (vec![(&states[0], content(day))], "was changed"),
         (vec![(&notes[0], content(&notes[1]))], ".note"),
     ];
     let put = |file: &PathBuf, bytes: Option<Vec<u8>>| {
@@ -302,20 +405,6 @@ fn both_verifiers_name_what_the_records_require_and_the_archive_lacks() {
         }
     }
     assert_eq!(it.run("archive verify --url ARCHIVE").0, 0);
-}
-
-#[test]
-fn a_state_without_a_record_of_its_digest_is_not_restored() {
-    let mut it = Archiving::of(1);
-    it.archive_state();
-    it.fixture.nodes[0].kill();
-    let newest = it.files("state").pop().unwrap();
-    let forged = [expanded(&newest), vec![0]].concat();
-    fs::write(&newest, zstd::encode_all(&*forged, 1).unwrap()).unwrap();
-    let (code, shown) = it.run("archive verify --url ARCHIVE");
-    assert_eq!(code, 3, "{shown}");
-    let name = newest.file_name().unwrap().display();
-    assert_has(&shown, &format!("{name}` {}", ObjectFault::NotRecorded));
 }
 
 #[test]

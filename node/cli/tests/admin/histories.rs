@@ -11,6 +11,7 @@ mod cluster;
 mod generator;
 mod inventory;
 mod prediction;
+mod restores;
 mod runner;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,14 +83,17 @@ fn setting(name: &str) -> Option<u64> {
     env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
+fn first_seed() -> u64 {
+    setting("TOLLBOOK_HISTORY_SEED").or_else(|| setting("PROPTEST_RNG_SEED")).unwrap_or(1)
+}
+
 /// Runs histories of `length` steps until they have applied this many changes.
 fn check(deployment: Deployment, length: u64, changes: u64) {
     let wanted = setting("TOLLBOOK_HISTORY_CHANGES").unwrap_or(changes);
-    let first = setting("TOLLBOOK_HISTORY_SEED").or_else(|| setting("PROPTEST_RNG_SEED"));
     let mut applied = BTreeMap::<&str, u64>::new();
     let mut sent = 0;
     let mut reports = BTreeMap::new();
-    for seed in first.unwrap_or(1).. {
+    for seed in first_seed().. {
         let steps = Vec::from_iter((0..length).map(|at| StepSeed::new(seed, at)));
         let outcome = run(deployment, &steps);
         sent += outcome.sent;

@@ -169,6 +169,16 @@ const outages = ({ findings }) =>
       link("View servers", "servers"),
     ]);
 
+/** @type {(health: Api["ClusterHealth"]) => Item[]} */
+const recovery = ({ findings }) =>
+  findings
+    .filter(({ check }) => check === "recovery")
+    .map(({ message }) => [
+      CRITICAL,
+      ["Recovery: ", foreign(message)],
+      link("View locks", "locks"),
+    ]);
+
 /** What cannot be loaded is an item too.
  * @type {(get: Reader) => Promise<Child>} */
 export async function needsAttention(get) {
@@ -181,7 +191,7 @@ export async function needsAttention(get) {
   const all = await Promise.all([
     ask(breakGlass, "second-person"),
     ask(nodes, "cluster"),
-    ask(outages, "health"),
+    ask((health) => [...recovery(health), ...outages(health)], "health"),
     ask(signatures, "status"),
     ask(destinations, "destinations"),
     ask(requests, address("approvals", { pending: true, limit: 1 })),

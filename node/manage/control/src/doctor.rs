@@ -8,6 +8,7 @@ mod files;
 mod limits;
 mod policies;
 mod production;
+pub mod recovery;
 mod scim;
 mod servers;
 pub mod teams;
@@ -36,6 +37,7 @@ pub fn quick(probe: &NodeStatusProbe, reports: &BTreeMap<NodeId, NodeReport>) ->
     let now = probe.identity.clock.wall();
     found.extend(probe.gateway.door.tls().and_then(|tls| files::check_dates(&tls, now)));
     found.extend(check_url(&probe.gateway.door));
+    found.extend(probe.cluster.read(|state| recovery::check(state, now)));
     found.sort_by_key(|one| one.level);
     found
 }

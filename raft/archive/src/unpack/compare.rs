@@ -1,31 +1,43 @@
-//! Compares an unpacked archive's payloads, day keys and states with what its records require.
+//! Compares an unpacked archive's payloads, day keys and points with what its records require.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tollbook_audit::Micros;
 use tollbook_audit::payload::{PayloadFault, PayloadFiles, first_record_since};
 use tollbook_audit::read::{RecordKind, RecordView};
 use tollbook_state::State;
+use tollbook_state::command::GrantId;
 
-use super::Unpacking;
-use crate::compression;
+use super::{Unpacked, Unpacking};
 use crate::error::{ArchiveError, ObjectFault};
-use crate::keys::KeyStore;
-use crate::layout::{ArchivedFile, OBJECT_BYTES_MAX, state_key};
-use crate::parallel::{at_once, fetch_each};
-use crate::required::{DAY_US, RequiredObjects, signed_records};
-use crate::state::{ArchivedState, RowSnapshot};
-use crate::store::ObjectVersion;
+use crate::layout::ArchivedFile;
+use crate::required::{DAY_US, signed_records};
 
 impl Unpacking<'_> {
+    /// Unpacks the payloads too. `state` has the loaded rows.
+    pub(super) fn compare(
+        &mut self,
+        unpacked: &Unpacked,
+        state: Option<&State>,
+        tell: &mut dyn FnMut(&str),
+    ) -> Result<(), ArchiveError> {
+        let retained = self.first_retained(state.unwrap_or(&State::new()))?;
+        self.payloads(retained, tell)?;
+        tell("comparing the payloads, keys and states with the records");
+        let with_keys = state.filter(|_| !self.keys.is_empty());
+        if let Some((at, state)) = unpacked.state.zip(with_keys).filter(|_| unpacked.is_legacy) {
+            self.compare_private_rows(at, state);
+        }
+        let first = retained.max(unpacked.first_record).max(self.required.pruned_before);
+        self.compare_payloads(first, with_keys);
+        self.compare_legacy_states()?;
+        self.compare_points()
+    }
+
     /// The first record whose payload must exist. The mark in the erasable place is exact but not
     /// signed, so it counts only as far as the log's retention allows.
-    pub(super) fn first_retained(
-        &mut self,
-        required: &RequiredObjects,
-        state: &State,
-        keys: &KeyStore,
-    ) -> Result<u64, ArchiveError> {
+    fn first_retained(&mut self, state: &State) -> Result<u64, ArchiveError> {
+        let Self { required, keys, .. } = &*self;
         let until = Micros(required.expired_until_us(state.capture().retention_us));
         let allowed = first_record_since(self.into, until, self.signed);
         let allowed = allowed.map_err(ArchiveError::at(&self.log))?.max(required.pruned_before);
@@ -41,20 +53,18 @@ impl Unpacking<'_> {
         Ok(claimed)
     }
 
-    /// Checks that each record from `first` to `settled` has its payload, and the key for it.
-    /// `state` has the archive's day keys.
-    pub(super) fn compare_payloads(
-        &mut self,
-        (first, settled): (u64, u64),
-        required: &RequiredObjects,
-        keys: Option<(&KeyStore, &State)>,
-    ) {
-        let day_keys = keys.into_iter().flat_map(|(_, state)| state.sealed_days());
-        let mut held = BTreeSet::from_iter(required.erased.keys().cloned());
-        held.extend(day_keys.map(|(id, day)| (String::from_utf8_lossy(&id.0).into(), day.into())));
+    /// Checks that each settled record from `first` on has its payload, and the key for it.
+    /// `with_keys` knows the archive's day keys.
+    fn compare_payloads(&mut self, first: u64, with_keys: Option<&State>) {
+        let lacks_key = |grant: String, day: u64| {
+            let id = grant.as_bytes().try_into().map(GrantId).ok().zip(u32::try_from(day).ok());
+            let is_held =
+                |state: &State| id.is_some_and(|(id, day)| state.day_key(&id, day).is_some());
+            !with_keys.is_none_or(is_held) && !self.required.erased.contains_key(&(grant, day))
+        };
         let (mut files, mut faults) = (PayloadFiles::open(self.into), BTreeMap::new());
         let (mut first_day, mut keyless) = (None, BTreeMap::new());
-        for (index, record) in signed_records(self.into, first, settled) {
+        for (index, record) in signed_records(self.into, first, self.settled) {
             let Ok(view) = RecordView::parse(&record) else { break };
             let first_day = *first_day.get_or_insert(view.t.0 / DAY_US);
             let Some(payload) = view.payload else { continue };
@@ -69,7 +79,7 @@ impl Unpacking<'_> {
             }
             // Pruning deletes the keys of earlier days, which a call around midnight can have.
             if let Some((grant, day)) = day_key_of(&view).filter(|(_, day)| *day >= first_day)
-                && !held.contains(&(grant, day))
+                && lacks_key(grant, day)
             {
                 keyless.entry(day).or_insert(index);
             }
@@ -81,60 +91,8 @@ impl Unpacking<'_> {
             }
         }
         for (day, index) in keyless {
-            let pattern = keys.map(|(keys, _)| keys.day_key_pattern(day));
-            self.problems.extend(pattern.map(|key| ObjectFault::LacksDayKey(index).of(&key)));
+            self.problems.push(ObjectFault::LacksDayKey(index).of(&self.keys.day_key_pattern(day)));
         }
-    }
-
-    /// Checks that the newest state's private rows exist. They are stored before the state.
-    pub(super) fn compare_private_rows(
-        &mut self,
-        state: Option<ArchivedState>,
-        settled: u64,
-        keys: Option<(&KeyStore, &State)>,
-    ) {
-        if let Some((state, (keys, stored))) = state.zip(keys)
-            && state.recorded_at < settled
-            && stored.servers_without_definition().next().is_some()
-            && keys.private(state.size).next().is_none()
-        {
-            self.problems.push(ObjectFault::Missing.of(&keys.private_pattern(state.size)));
-        }
-    }
-
-    /// Checks that each state has its digest in the log, and that none is gone which a record below
-    /// `settled` calls stored. The states of pruned records may be gone, and so may their digests.
-    pub(super) fn compare_states(
-        &mut self,
-        states: &[(u64, ObjectVersion)],
-        settled: u64,
-        required: &RequiredObjects,
-    ) -> Result<(), ArchiveError> {
-        let is_retained = |size: u64| size >= required.pruned_before;
-        let listed: BTreeSet<u64> = states.iter().map(|(size, _)| *size).collect();
-        for (size, record) in required.states.iter().copied() {
-            if record < settled && is_retained(size) && !listed.contains(&size) {
-                self.problems.push(ObjectFault::Missing.of(&state_key(&self.archive.log, size)));
-            }
-        }
-        let retained: Vec<_> = states.iter().filter(|(size, _)| is_retained(*size)).collect();
-        let store = &*self.archive.store;
-        let digest = |(size, object): &&(u64, ObjectVersion)| {
-            let (bytes, _) = compression::read(store, object, OBJECT_BYTES_MAX)?;
-            Ok(RowSnapshot { size: *size, bytes }.record_query())
-        };
-        for ((_, object), digest) in fetch_each(&retained, at_once(OBJECT_BYTES_MAX), digest) {
-            let problem = match digest {
-                Ok(digest) if required.digests.contains(&digest) => continue,
-                Ok(_) => ObjectFault::NotRecorded.of(&object.key),
-                Err(ArchiveError::Object(problem)) => problem,
-                Err(error) => return Err(error),
-            };
-            if !self.problems.contains(&problem) {
-                self.problems.push(problem);
-            }
-        }
-        Ok(())
     }
 }
 

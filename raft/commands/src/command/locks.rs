@@ -5,8 +5,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CallId, GrantId, Micros, ServerId, UserId};
-use crate::times::micros_option;
+use super::{CallId, GrantId, LOCKS, Micros, RELEASE_1_2, ServerId, UserId};
+use crate::times::{micros, micros_option};
 
 const ID_DIGITS: usize = 8;
 
@@ -113,6 +113,25 @@ pub enum LockCommand {
         terms: LockTerms,
         user: String,
     },
+    /// Like `Add`, with the time at which the lost cluster placed the lock.
+    Restore {
+        actor: String,
+        terms: LockTerms,
+        #[serde(with = "micros")]
+        placed: Micros,
+    },
+}
+
+impl LockCommand {
+    pub(super) const fn version(&self) -> u16 {
+        match self {
+            Self::Add { .. }
+            | Self::SetEnd { .. }
+            | Self::Remove { .. }
+            | Self::BreakGlass { .. } => LOCKS,
+            Self::AddForName { .. } | Self::Restore { .. } => RELEASE_1_2,
+        }
+    }
 }
 
 /// A rule of a policy's `auto_lock` that one call may set off.

@@ -53,6 +53,7 @@ impl State {
             after: after.as_deref(),
             fields: fields.as_deref().unwrap_or_default(),
         });
+        entry.has_admin_record = true;
         self.write(entry, None, &record);
     }
 

@@ -44,13 +44,9 @@ pub(crate) struct GrantDays {
 }
 
 impl GrantDays {
-    /// The index of these keys, without a copy of any.
-    pub(crate) fn of(keys: &[DiskDayKey]) -> Self {
-        let mut days = Self::default();
-        for key in keys {
-            days.stored.insert(key.day);
-        }
-        days
+    /// Notes that a key exists, without a copy of it.
+    pub(crate) fn add(&mut self, day: u32) {
+        self.stored.insert(day);
     }
 
     fn oldest(&self) -> Option<u32> {

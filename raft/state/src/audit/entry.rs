@@ -36,6 +36,7 @@ pub(crate) struct Entry {
     pub(crate) dirty: BTreeSet<Row>,
     /// The present command may have broken the terms of approval requests.
     pub(crate) may_outdate_requests: bool,
+    pub(crate) has_admin_record: bool,
     /// Writes to rows that are not in memory, in order.
     pub(crate) disk_writes: Vec<Write>,
     /// Records that have no frame yet.
@@ -69,6 +70,7 @@ impl Entry {
             t,
             dirty: BTreeSet::new(),
             may_outdate_requests: false,
+            has_admin_record: false,
             disk_writes: Vec::new(),
             pending: Vec::new(),
             frames: Vec::new(),

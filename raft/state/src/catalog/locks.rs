@@ -12,7 +12,9 @@ use crate::teams::check::{TeamCheck, TeamCheckResult};
 impl<'a> ChangeRules<'a> for &'a LockCommand {
     fn approval(&self, state: &State) -> ApprovalClass {
         match self {
-            LockCommand::Add { .. } | LockCommand::AddForName { .. } => Immediate,
+            LockCommand::Add { .. }
+            | LockCommand::AddForName { .. }
+            | LockCommand::Restore { .. } => Immediate,
             LockCommand::SetEnd { id, until, .. } => {
                 let old = state.lock(*id).and_then(|lock| lock.terms.until);
                 let ends_sooner = until.is_some_and(|new| old.is_none_or(|old| new < old));
@@ -31,7 +33,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
                 is_own.then_some(()).ok_or(TeamFault::LockServer)
             }
             LockCommand::SetEnd { id, .. } | LockCommand::Remove { id, .. } => team.lock(*id),
-            LockCommand::BreakGlass { .. } => Err(TeamFault::Central),
+            LockCommand::BreakGlass { .. } | LockCommand::Restore { .. } => Err(TeamFault::Central),
         }
     }
 
@@ -39,6 +41,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
         match self {
             LockCommand::Add { .. }
             | LockCommand::AddForName { .. }
+            | LockCommand::Restore { .. }
             | LockCommand::SetEnd { .. }
             | LockCommand::Remove { .. }
             | LockCommand::BreakGlass { .. } => {

@@ -8,80 +8,73 @@ use alloc::vec::Vec;
 use super::kinds::{RowKind, kind};
 use crate::audit::day_keys::GrantDays;
 use crate::command::{
-    ScimGroup, ScimProfile, ScimRecord, ScimSetting, ScimUser, SsoUser, Upstream, User,
+    GrantId, ScimGroup, ScimProfile, ScimRecord, ScimSetting, ScimUser, SsoUser, Upstream, User,
 };
 use crate::rows::oauth::OAuthRow;
-use crate::rows::{self, Row, Server};
-use crate::{DiskDayKey, State, codec};
+use crate::rows::{self, Credential, Row, Server};
+use crate::{State, codec};
 
-type EncodedRows = Vec<(Vec<u8>, Vec<u8>)>;
+/// The key of the row that [`State::head`] needs.
+pub const HEAD_ROW: [u8; 1] = [rows::META];
 
-/// The first bytes of the keys of known values, credentials and data keys.
-pub const SECRET_ROWS: [u8; 3] = [rows::KNOWN, rows::CREDENTIAL, rows::VAULT];
-
-/// The same of the rows that [`State::sealed_days`] and [`State::head`] need.
+/// The first bytes of the keys of the rows that [`State::sealed_days`] and [`State::head`] need.
 pub const DAY_KEY_INDEX_ROWS: [u8; 2] = [rows::GRANT_DAYS, rows::META];
 
 /// Stands for a server's definition. No such host can exist, so a call to it goes nowhere.
 const WITHHELD_URL: &str = "https://definition-not-restored.invalid/";
 
-/// The rows of one archived state, as two encoded lists.
-#[derive(Debug)]
-pub struct ArchivedRows {
-    /// These may be stored where nobody can delete them.
-    pub write_once: Vec<u8>,
-    /// The whole rows that `write_once` lacks or has only a part of.
-    pub private: Vec<u8>,
-}
-
-/// Encodes a list of rows as they come, so that no row is in memory twice.
-#[derive(Default)]
-struct RowListEncoder {
-    count: usize,
-    bytes: Vec<u8>,
-}
-
-impl RowListEncoder {
-    fn add(&mut self, row: &Row, value: Option<Vec<u8>>) {
-        if let Some(value) = value {
-            self.count = self.count.saturating_add(1);
-            self.bytes.extend(codec::encode_rows(&[(row.key(), value)]));
-        }
-    }
-
-    fn finish(mut self) -> Vec<u8> {
-        self.bytes.splice(..0, codec::encode_row_count(self.count));
-        self.bytes
-    }
-}
-
 /// Where the archive stores a kind of row.
-enum ArchivePlace {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ArchivePlace {
     WriteOnce,
-    /// Erasable, apart from the fields that [`State::write_once_fields`] names.
+    /// Erasable, apart from the key and the fields that decide who may call.
     Private,
+    /// Erasable, with its key.
+    Secret,
     /// In another object, or nowhere.
     Elsewhere,
 }
 
-impl State {
+/// Names a row, which need not exist.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RowId(pub(super) Row);
+
+impl RowId {
     #[must_use]
-    pub fn archived_rows(&self) -> ArchivedRows {
-        let mut write_once = RowListEncoder::default();
-        let mut private = RowListEncoder::default();
-        for row in self.rows() {
-            match place(kind(&row)) {
-                ArchivePlace::Elsewhere => {}
-                ArchivePlace::WriteOnce => write_once.add(&row, self.value(&row)),
-                ArchivePlace::Private => {
-                    let part = self.write_once_fields(&row);
-                    let whole = self.value(&row).filter(|whole| Some(whole) != part.as_ref());
-                    private.add(&row, whole);
-                    write_once.add(&row, part);
-                }
-            }
+    pub fn key(&self) -> Vec<u8> {
+        self.0.key()
+    }
+
+    #[must_use]
+    pub fn place(&self) -> ArchivePlace {
+        place(&self.0)
+    }
+}
+
+impl State {
+    pub fn row_ids(&self) -> impl Iterator<Item = RowId> {
+        self.rows().map(RowId)
+    }
+
+    /// What may be stored of a row where nobody can delete it.
+    #[must_use]
+    pub fn write_once_value(&self, row: &RowId) -> Option<Vec<u8>> {
+        match row.place() {
+            ArchivePlace::WriteOnce => self.value(&row.0),
+            ArchivePlace::Private => self.write_once_fields(&row.0),
+            ArchivePlace::Secret | ArchivePlace::Elsewhere => None,
         }
-        ArchivedRows { write_once: write_once.finish(), private: private.finish() }
+    }
+
+    /// The whole row, if [`Self::write_once_value`] lacks any of it.
+    #[must_use]
+    pub fn erasable_value(&self, row: &RowId) -> Option<Vec<u8>> {
+        match row.place() {
+            ArchivePlace::Private | ArchivePlace::Secret => self
+                .value(&row.0)
+                .filter(|whole| Some(whole) != self.write_once_value(row).as_ref()),
+            ArchivePlace::WriteOnce | ArchivePlace::Elsewhere => None,
+        }
     }
 
     /// The servers of an archived state that was read without its private rows.
@@ -95,6 +88,7 @@ impl State {
     fn write_once_fields(&self, row: &Row) -> Option<Vec<u8>> {
         Some(match row {
             Row::Server(id) => codec::encode(&without_definition(self.server(id)?)),
+            Row::Credential(id) => codec::encode(&without_value(self.credentials.get(id)?)),
             Row::Scim(row) => codec::encode(&without_profile(self.scim.get(**row)?)?),
             Row::User(id) => {
                 let User { id, names, former_names, subject } = self.user(id)?.clone();
@@ -116,6 +110,12 @@ fn without_definition(server: &Server) -> Server {
     let upstream = if server.upstream == Upstream::Hooks { Upstream::Hooks } else { withheld };
     let (name, created, revision) = (server.name.clone(), server.created, server.revision);
     Server { id: server.id, name, upstream, created, revision }
+}
+
+/// With its name, a restore can say which credential is lost.
+fn without_value(credential: &Credential) -> Credential {
+    let Credential { id, name, owner, version, set, actor, sealed: _ } = credential.clone();
+    Credential { id, name, owner, version, set, actor, sealed: Vec::new() }
 }
 
 /// Suspensions and groups decide calls, so they must not depend on erasable objects.
@@ -144,19 +144,19 @@ fn without_profile(record: ScimRecord) -> Option<ScimRecord> {
     })
 }
 
-const fn place(kind: RowKind) -> ArchivePlace {
-    match kind {
-        // These have erasable objects of their own.
-        RowKind::Credential
-        | RowKind::DayKey
-        | RowKind::KnownValue
+pub(super) fn place(row: &Row) -> ArchivePlace {
+    match kind(row) {
+        RowKind::KnownValue => ArchivePlace::Secret,
+        // Day keys have erasable objects of their own.
+        RowKind::DayKey
         // These can hold encrypted arguments and secrets, and no restore uses them.
         | RowKind::Call
         | RowKind::Request
         | RowKind::Session => ArchivePlace::Elsewhere,
-        // These have URLs or command lines, or describe users.
+        // These have secrets, URLs or command lines, or describe users.
         RowKind::Check
         | RowKind::Connector
+        | RowKind::Credential
         | RowKind::Destination
         | RowKind::Issuer
         | RowKind::Scim
@@ -187,23 +187,17 @@ const fn place(kind: RowKind) -> ArchivePlace {
     }
 }
 
-/// Joins rows and day keys into the bytes that [`State::from_bytes`] reads. A row replaces an
-/// earlier one with its key.
-#[must_use]
-pub fn join_archived_rows(rows: EncodedRows, mut day_keys: Vec<DiskDayKey>) -> Vec<u8> {
-    let mut rows = Vec::from_iter(BTreeMap::from_iter(rows));
-    day_keys.sort_by_key(|key| (key.grant, key.day));
-    day_keys.dedup_by_key(|key| (key.grant, key.day));
-    for keys in day_keys.chunk_by(|a, b| a.grant == b.grant) {
-        rows.extend(keys.first().map(|DiskDayKey { grant, .. }| {
-            let index = codec::encode(&(grant, GrantDays::of(keys)));
-            (Row::GrantDays(*grant).key(), index)
-        }));
+/// Builds the rows that say which day keys exist. The archive has only the keys themselves.
+#[derive(Debug, Default)]
+pub struct DayKeyIndex(BTreeMap<GrantId, GrantDays>);
+
+impl DayKeyIndex {
+    pub fn add(&mut self, grant: GrantId, day: u32) {
+        self.0.entry(grant).or_default().add(day);
     }
-    let mut bytes = codec::encode(&rows);
-    for key in day_keys {
-        let row = DiskDayKey::row_key(key.grant, key.day);
-        bytes.extend(codec::encode_rows(&[(row, codec::encode(&key.sealed))]));
+
+    pub fn into_rows(self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        let row = |(grant, days)| (Row::GrantDays(grant).key(), codec::encode(&(grant, days)));
+        self.0.into_iter().map(row)
     }
-    bytes
 }

@@ -121,7 +121,7 @@ impl State {
             author: String::from(GATEWAY_ACTOR),
             until: Some(Micros(entry.t.0.saturating_add(micros_of(rule.seconds)))),
         };
-        if self.lock_add(entry, GATEWAY_ACTOR, terms).is_ok()
+        if self.lock_add(entry, GATEWAY_ACTOR, terms, entry.t).is_ok()
             && let Some((_, team)) = team
         {
             self.set_team(entry, GATEWAY_ACTOR, TeamObject::Lock(id), Some(&team));

@@ -82,10 +82,16 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         grant: Some(GRANT),
     };
     let terms = terms(LockTarget::default(), None);
+    let restore = LockCommand::Restore {
+        actor: "restore".into(),
+        terms: terms.clone(),
+        placed: Micros(START),
+    };
     let for_name = LockCommand::AddForName { actor: "admin".into(), terms, user: "eve".into() };
     vec![
         ("lock_add", add(target, Some(START + HOUR))),
         ("lock_add_for_name", for_name.into()),
+        ("lock_restore", restore.into()),
         ("lock_set_end", set_end(Some(START + HOUR))),
         ("lock_remove", remove()),
         ("lock_break_glass", break_glass()),

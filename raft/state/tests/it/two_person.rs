@@ -21,7 +21,7 @@ use crate::world::{HOUR, World};
 /// Changes that only take access away.
 const RESTRICT: &str = "GrantRevoke PolicyRemove ServerRemove Tools.RoleRemove
     OAuth.ConnectorRemove Vault.CredentialRemove Vault.OwnerRemove Parts.Remove Lock.Add
-    Known.Remove Lock.AddForName Team.AccessEnd
+    Known.Remove Lock.AddForName Lock.Restore Team.AccessEnd
     Issuer.Remove Check.Remove";
 /// Calls, sign-ins, decisions and the nodes' own work. A proposal waits once it is stored.
 const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentControlled IntentWith

@@ -61,11 +61,10 @@ fn a_drill_reports_what_is_at_risk_and_changes_nothing() {
     let mut it = Archiving::of(1);
     it.archive_state();
     it.pay(0);
-    it.fixture.run("grant create later --server s --policy s", 0);
     it.wait_for(0);
     eventually(|| it.fixture.json("status")["archive"]["complete_at"].as_str().map(drop));
     assert_has(&it.fixture.run("status", 0), "complete as of");
-    it.fixture.nodes[0].kill();
+    it.lose_node_after(|it| drop(it.fixture.run("grant create later --server s --policy s", 0)));
 
     let before = it.files("");
     let drill = format!("archive drill --url ARCHIVE {} --output json", it.seal_key());

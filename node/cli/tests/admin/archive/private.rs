@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use tollbook_kit::{Node, assert_has, http, stdout};
+use tollbook_kit::{Node, assert_has, eventually, http, stdout};
 
 use super::{Archiving, is_part};
 use crate::oauth::fixture::listener;
@@ -40,17 +40,20 @@ fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
     let created = http::send("POST", &users, &headers, &user.to_string()).json();
     let id = created["id"].as_str().unwrap();
     it.archive_state();
-    let private =
-        || it.files("keys").into_iter().filter(|it| it.to_string_lossy().contains("/priv"));
     for name in ["one", "two"] {
         it.fixture.run(&format!("credential set {name} --from env:VALUE"), 0);
         it.wait_for(0);
     }
     for canary in CANARIES {
         assert!(it.has_text("keys", canary), "{canary}");
-        assert!(!it.has_text("state", canary) && !it.has_text("records", canary), "{canary}");
+        for kind in ["state", "changes", "records"] {
+            assert!(!it.has_text(kind, canary), "{canary} in {kind}");
+        }
     }
-    let private = private().next_back().unwrap();
+    it.fixture.run("destination remove siem", 0);
+    eventually(|| (!it.has_text("keys", destination)).then_some(()));
+    it.fixture.run(&format!("destination add siem --type http --url {url}"), 0);
+    it.wait_for(0);
     it.fixture.nodes[0].kill();
 
     let (node, _) = it.restore_with("--recent");
@@ -58,13 +61,11 @@ fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
     assert_has(&stdout(&node.run(&["destination", "list"])), "siem");
     drop(node);
 
-    fs::remove_file(private).unwrap();
-    let (code, shown) = it.run("archive verify --url ARCHIVE");
-    assert_eq!(code, 3, "{shown}");
-    assert_has(&shown, "/private-");
-    let drill = it.run(&format!("archive drill --url ARCHIVE {}", it.seal_key())).1;
+    // Without a key, the rows that decide who may call are enough.
+    fs::remove_dir_all(it.folder.path().join("keys")).unwrap();
+    let drill = it.run("archive drill --url ARCHIVE").1;
     assert!(drill.lines().any(|it| it.starts_with("lost definition") && it.ends_with("keyed")));
-    let (node, _) = it.restore();
+    let (node, _) = it.restore_with("--accept-loss");
     node.json(&["lock", "remove", node.json(&["lock", "list"])[0]["id"].as_str().unwrap()]);
     assert_has(&it.agent.at(&node).call("pay", &json!({})), "suspended");
     drop(node);

@@ -2,6 +2,7 @@
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
+use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
@@ -23,7 +24,8 @@ use crate::oauth::fixture::{CALLBACK, VERIFIER, listener};
 use crate::tools::fixture::{content, tool};
 
 /// Probes are denied far more often than an honest agent's calls.
-const SETTINGS: &str = "\n[limits]\nrefusals_burst = 1000000\n[sso]\nlisten = \"127.0.0.1:0\"\n";
+pub(super) const SETTINGS: &str =
+    "\n[limits]\nrefusals_burst = 1000000\n[sso]\nlisten = \"127.0.0.1:0\"\n";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Deployment {
@@ -81,25 +83,26 @@ pub(super) struct HistoryCluster {
     node_token: String,
     tokens: Vec<(&'static str, String)>,
     client: String,
-    _nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
     _home: TempDir,
 }
 
 impl HistoryCluster {
-    pub(super) fn start(deployment: Deployment, provider: &Issuer) -> Self {
+    pub(super) fn start(deployment: Deployment, provider: &Issuer, more_settings: &str) -> Self {
+        let settings = format!("\n{more_settings}{SETTINGS}");
         let home = TempDir::new().unwrap();
         let runtime = Runtime::new().unwrap();
         let dir = home.path().join("n0");
         let mut in_process = None;
         let nodes = if let Deployment::Nodes(count) = deployment {
-            let first = Node::builder().settings(SETTINGS).create(dir, &["init"]);
-            let settings = format!("{SETTINGS}url = \"{}\"\n", listener(&first));
+            let first = Node::builder().settings(&settings).create(dir, &["init"]);
+            let settings = format!("{settings}url = \"{}\"\n", listener(&first));
             Node::builder().settings(&settings).cluster(first, count)
         } else {
             let node = Node::at(dir.clone());
             node.json(&[&["init"][..], &Node::LISTENERS].concat());
             let mut file = OpenOptions::new().append(true).open(dir.join("tollbook.toml")).unwrap();
-            file.write_all(SETTINGS.as_bytes()).unwrap();
+            file.write_all(settings.as_bytes()).unwrap();
             let dir = Dir::open(&dir).unwrap();
             let start =
                 ServingNode::start(dir.clone(), dir.config().unwrap(), StartOptions::default());
@@ -123,9 +126,23 @@ impl HistoryCluster {
             node_token: nodes[0].token(),
             tokens: Vec::new(),
             client: String::new(),
-            _nodes: nodes,
+            nodes,
             _home: home,
         }
+    }
+
+    /// Sends the requests of `work` to a node that was restored from this cluster.
+    pub(super) fn at_restored<T>(&mut self, node: &Node, work: impl FnOnce(&mut Self) -> T) -> T {
+        let [admin, data] = ["admin", "data"].map(|name| node.address(name));
+        let restored = vec![Listeners { admin, data, sso: listener(node) }];
+        let listeners = mem::replace(&mut self.listeners, restored);
+        let at = mem::take(&mut self.at);
+        let client = mem::take(&mut self.client);
+        let result = work(self);
+        self.listeners = listeners;
+        self.at = at;
+        self.client = client;
+        result
     }
 
     /// `None` unless the node is in this process.

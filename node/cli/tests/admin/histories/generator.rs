@@ -16,7 +16,7 @@ use super::cluster::{Author, HistoryCluster};
 use super::inventory::{Inventory, items};
 
 pub(super) const TEAMS: [&str; 2] = ["red", "blue"];
-const USERS: [&str; 6] = ["ann", "anne", "carl", "dora", "eve", "eva"];
+pub(super) const USERS: [&str; 6] = ["ann", "anne", "carl", "dora", "eve", "eva"];
 
 static FEATURES: LazyLock<BTreeMap<String, Value>> =
     LazyLock::new(|| serde_json::from_str(include_str!("features.json")).unwrap());

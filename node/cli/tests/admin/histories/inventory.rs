@@ -68,7 +68,7 @@ impl Inventory {
         }
     }
 
-    fn of_api(cluster: &HistoryCluster) -> Self {
+    pub(super) fn of_api(cluster: &HistoryCluster) -> Self {
         let list = |path| cluster.get(Author::Centre, path).as_array().expect(path).clone();
         let servers = list("servers").into_iter().map(|server| ListedServer {
             id: word(&server["id"]).to_owned(),

@@ -20,6 +20,8 @@ use super::generator::{Generator, RequestChoice, StepSeed, TEAMS, Template, line
 use super::inventory::{Inventory, items, team_view};
 use super::prediction::Snapshot;
 
+/// Stands in profiles and URLs, and must never reach write-once storage.
+pub(super) const PLANTED: &str = "Zk9Planted77";
 /// The number of tokens that probe. A new one replaces the oldest.
 const CALLERS_MAX: usize = 6;
 const HOUR_US: u64 = 3_600_000_000;
@@ -74,40 +76,29 @@ struct PendingChange {
     may_be_void: bool,
 }
 
-struct History {
-    cluster: HistoryCluster,
-    inventory: Inventory,
+pub(super) struct History {
+    pub(super) cluster: HistoryCluster,
+    pub(super) inventory: Inventory,
     /// Each name that a server has had, with its team at the time.
     server_names: ServerNames,
-    callers: Vec<Caller>,
+    pub(super) callers: Vec<Caller>,
     pending: Vec<PendingChange>,
     /// What the next change finds.
     observed: Observations,
+    /// The observations from before, within and after the latest step.
+    pub(super) seen: Vec<Observations>,
     snapshot: Option<Snapshot>,
     /// Quotas begin again at midnight, so nothing is compared across it.
     observed_on: String,
     /// Counts callers and newcomers, for their names.
     named: usize,
     step: usize,
-    log: Vec<String>,
-    outcome: HistoryOutcome,
+    pub(super) log: Vec<String>,
+    pub(super) outcome: HistoryOutcome,
 }
 
 pub(super) fn run(deployment: Deployment, steps: &[StepSeed]) -> HistoryOutcome {
-    let mut history = History {
-        cluster: PROVIDER.with(|provider| HistoryCluster::start(deployment, provider)),
-        inventory: Inventory::default(),
-        server_names: ServerNames::new(),
-        callers: Vec::new(),
-        pending: Vec::new(),
-        observed: Observations::new(),
-        snapshot: None,
-        observed_on: String::new(),
-        named: 0,
-        step: 0,
-        log: Vec::new(),
-        outcome: HistoryOutcome::default(),
-    };
+    let mut history = History::new(deployment, "");
     history.set_up();
     for (at, seed) in steps.iter().enumerate() {
         history.step = at;
@@ -116,7 +107,7 @@ pub(super) fn run(deployment: Deployment, steps: &[StepSeed]) -> HistoryOutcome 
     history.outcome
 }
 
-fn groups_of(user: &str) -> &'static [&'static str] {
+pub(super) fn groups_of(user: &str) -> &'static [&'static str] {
     if user == "carl" || user == "eva" { &NEWCOMER_GROUPS } else { &["staff"] }
 }
 
@@ -144,7 +135,25 @@ fn split(request: &str) -> (String, &str) {
 }
 
 impl History {
-    fn set_up(&mut self) {
+    pub(super) fn new(deployment: Deployment, settings: &str) -> Self {
+        Self {
+            cluster: PROVIDER.with(|it| HistoryCluster::start(deployment, it, settings)),
+            inventory: Inventory::default(),
+            server_names: ServerNames::new(),
+            callers: Vec::new(),
+            pending: Vec::new(),
+            observed: Observations::new(),
+            seen: Vec::new(),
+            snapshot: None,
+            observed_on: String::new(),
+            named: 0,
+            step: 0,
+            log: Vec::new(),
+            outcome: HistoryOutcome::default(),
+        }
+    }
+
+    pub(super) fn set_up(&mut self) {
         self.cluster.add_administrator(Author::Centre);
         self.cluster.add_administrator(Author::Approver);
         for (author, template) in lines(include_str!("setup.txt")) {
@@ -176,7 +185,8 @@ impl History {
         Generator { seed, author, cluster, inventory, requests: requests.collect() }
     }
 
-    fn take_step(&mut self, seed: StepSeed) {
+    pub(super) fn take_step(&mut self, seed: StepSeed) {
+        self.seen = vec![self.observed.clone()];
         let template = Template::of(seed);
         let author = template.author(seed);
         let Some(request) = self.generator(seed, author).fill(template.text) else {
@@ -343,6 +353,7 @@ impl History {
             round.first
         };
         self.observed_on = today();
+        self.seen.extend([first.clone(), self.observed.clone()]);
         first
     }
 
@@ -365,7 +376,7 @@ impl History {
         round
     }
 
-    fn act_as_user(&mut self, seed: StepSeed, action: &str) {
+    pub(super) fn act_as_user(&mut self, seed: StepSeed, action: &str) {
         let (action, user) = action.split_once(' ').unwrap_or((action, ""));
         let caller = usize::try_from(seed.draw("caller")).unwrap() % self.callers.len();
         // A first sign-in creates the user's account.
@@ -398,7 +409,7 @@ impl History {
             }
             "provision" => {
                 let headers = http::mcp_headers(self.cluster.scim_token.expose());
-                let body = json!({"userName": user}).to_string();
+                let body = json!({"userName": user, "name": {"familyName": PLANTED}}).to_string();
                 http::send("POST", &self.cluster.sso_url("/scim/v2/Users"), &headers, &body);
                 self.pending.iter_mut().for_each(|pending| pending.may_be_void = true);
             }

@@ -28,6 +28,7 @@ pub(crate) fn change(state: &State, command: &LockCommand) -> PlanItem {
         }
         LockCommand::Add { .. }
         | LockCommand::AddForName { .. }
+        | LockCommand::Restore { .. }
         | LockCommand::BreakGlass { .. } => unknown(),
     }
 }

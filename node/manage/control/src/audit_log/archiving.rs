@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use tollbook_archive::{
-    ArchiveError, KeyStore, ObjectStore, RECORD_ACTION, RowSnapshot, STORED_ACTION, StateRows,
+    Archive, ArchiveError, DayKeyWriter, KeyStore, ObjectStore, POINT_ACTION, PointWriter,
     UploadSource, Uploader,
 };
 use tollbook_audit::payload::expired_before;
 use tollbook_base::clock::Moment;
 use tollbook_state::command::Command;
-use tollbook_state::{CommandResult, GATEWAY_ACTOR, State};
+use tollbook_state::{CommandResult, GATEWAY_ACTOR};
 use tollbook_upstream::with_causes;
 
 use crate::audit_log::AuditLog;
@@ -22,8 +22,11 @@ use crate::deliveries::UploadProgress;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The longest pause after a failed upload.
 const RETRY_UPLOAD_AFTER: Duration = Duration::from_secs(5);
-const STATE_EVERY: Duration = Duration::from_hours(1);
-/// How long an upload waits for a checkpoint over the record of a snapshot.
+/// A little less than a day, so that an upload begins in time.
+const STATE_EVERY: Duration = Duration::from_hours(23);
+/// A point that took longer than this to store is followed by another in the same upload.
+const POINT_AGE_MAX: Duration = Duration::from_secs(2);
+/// How long an upload waits for a checkpoint over the record of a point.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Uploads while this node is the leader, until the node stops.
@@ -33,7 +36,10 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
     let (mut memory, mut due) = (UploadMemory::default(), None);
     while settings.url.is_some() && !health.stops_within(CHECK_EVERY).await {
         if !audit_log.cluster.status().leads {
-            (memory, due) = (UploadMemory::default(), None);
+            if due.take().is_some() {
+                memory = UploadMemory::default();
+                audit_log.gateway.replica.stop_noting_rows();
+            }
             *identity.deliveries.upload.lock() = None;
             continue;
         }
@@ -105,32 +111,17 @@ async fn run_upload(
 #[derive(Default)]
 struct UploadMemory {
     uploader: Option<Uploader>,
-    /// When the next snapshot of the state is due; `None` for now.
-    state_due: Option<Moment>,
-    /// The first record that was not pruned at the last upload.
-    pruned: u64,
-    /// The size of the last state that this leader has stored.
-    stored: u64,
-    /// Snapshots that are not stored yet, each with the index of the record that has its digest.
-    state: Option<(RowSnapshot, u64)>,
-    private: Option<(RowSnapshot, u64)>,
-    secrets: Option<(RowSnapshot, u64)>,
+    day_keys: DayKeyWriter,
+    points: Option<TermPoints>,
 }
 
-impl UploadMemory {
-    /// Stores the erasable snapshots whose digests are among the first `archived` records.
-    fn put_erasable(&mut self, keys: &KeyStore, archived: u64) -> Result<(), ArchiveError> {
-        let is_due = |(_, record): &&(RowSnapshot, u64)| *record < archived;
-        if let Some((private, _)) = self.private.as_ref().filter(is_due) {
-            keys.put_private(private)?;
-            self.private = None;
-        }
-        if let Some((secrets, _)) = self.secrets.as_ref().filter(is_due) {
-            keys.put_secrets(secrets)?;
-            self.secrets = None;
-        }
-        keys.delete_older_private(self.stored)
-    }
+/// The points of one term. Another node may have led before the next.
+struct TermPoints {
+    term: u64,
+    writer: PointWriter,
+    state_due: Moment,
+    /// The first record that was not pruned at the last point.
+    pruned: u64,
 }
 
 /// One upload. It holds the node only between requests, so that a slow bucket cannot keep a stopped
@@ -156,30 +147,21 @@ impl UploadRound {
         else {
             return Ok(());
         };
-        // The record of a snapshot's digest must not become so old that it can be pruned.
         let pruned = self.node()?.cluster.read(|state| state.pruned().cloned());
-        let before = pruned.as_ref().map_or(0, |pruned| pruned.before);
-        let has_pruned = std::mem::replace(&mut memory.pruned, before) < before;
-        memory.state_due.take_if(|due| has_pruned || *due <= identity.clock.moment());
-        let renews = memory.state_due.is_none() || memory.secrets.is_some();
         // Neither place waits for the other: an erasure must not, and the records must not.
-        let keys = self.upload_day_keys(&erasable, renews);
+        let keys = self.upload_day_keys(&erasable, &mut memory.day_keys);
         let mut uploader = memory.uploader.take().map_or_else(|| Uploader::open(archive), Ok)?;
-        let recorded =
-            self.record_snapshots(memory, keys.as_ref().ok().and_then(|it| it.1.as_ref()));
+        let point =
+            keys.and_then(|keys| self.upload_point(&mut memory.points, uploader.archive(), &keys));
         self.with_source(|source| uploader.upload_records(source))?;
         if let Some(progress) = &mut *identity.deliveries.upload.lock() {
             progress.records = Some(uploader.size());
         }
         // The newest of those records can have day keys that did not exist above.
-        let keys = keys
-            .and_then(|_| self.upload_day_keys(&erasable, false))
-            .and_then(|(keys, _)| memory.put_erasable(&keys, uploader.size()));
-        if let Some((state, _)) = memory.state.as_ref().filter(|it| it.1 < uploader.size()) {
-            uploader.archive().put_state(state)?;
-            self.record(STORED_ACTION, state.stored_query())?;
-            (memory.stored, memory.state) = (state.size(), None);
-        }
+        let keys = self.upload_day_keys(&erasable, &mut memory.day_keys).and_then(|keys| {
+            let delete = |it: &TermPoints| it.writer.delete_replaced(&keys, uploader.size());
+            memory.points.as_ref().map_or(Ok(()), delete)
+        });
         if let Some(pruned) = pruned {
             uploader.put_beginning(pruned.before, &pruned.edge)?;
         }
@@ -187,57 +169,82 @@ impl UploadRound {
         let has_evicted = self.has_evicted_payloads()?;
         let deleted = self.with_source(|it| uploader.delete_expired_payloads(it, has_evicted));
         memory.uploader = Some(uploader);
-        keys.and(recorded).and(deleted)?;
+        point.and(keys).and(deleted)?;
         damaged.map_or(Ok(()), |record| Err(ArchiveError::LocalPayload(record)))
     }
 
-    /// Also returns the secrets, if they differ from the stored ones or `renews` is set.
+    /// Returns the listing from before the upload.
     fn upload_day_keys(
         &self,
         erasable: &Arc<dyn ObjectStore>,
-        renews: bool,
-    ) -> Result<(KeyStore, Option<RowSnapshot>), ArchiveError> {
+        writer: &mut DayKeyWriter,
+    ) -> Result<KeyStore, ArchiveError> {
         let identity = Arc::clone(&self.node()?.identity);
         let keys = KeyStore::list(Arc::clone(erasable), &identity.config.cluster.origin)?;
-        let changes = self.with_rows(|rows| keys.changes(rows, renews))?;
-        keys.put_day_keys(&changes, expired_before(identity.dir.root()))?;
-        Ok((keys, changes.secrets))
+        let stored = self.node()?.gateway.replica.stored().clone();
+        let changes = stored.with_image(|image| {
+            writer.changes(&keys, &|after: &[u8], bytes| image.rows(after, bytes))
+        });
+        let unread = |error| ArchiveError::Store(format!("cannot read this node's state: {error}"));
+        changes.map_err(unread)?.store(&keys)?;
+        keys.mark_expired(expired_before(identity.dir.root()))?;
+        Ok(keys)
     }
 
-    /// Records the digests of the state, if that is due, and of the changed secrets. Then waits for
-    /// a checkpoint that covers them.
-    fn record_snapshots(
+    /// Stores and records the rows that have changed, and waits for a checkpoint over that record.
+    fn upload_point(
         &self,
-        memory: &mut UploadMemory,
-        secrets: Option<&RowSnapshot>,
+        points: &mut Option<TermPoints>,
+        archive: &Archive,
+        keys: &KeyStore,
     ) -> Result<(), ArchiveError> {
-        let now = self.node()?.identity.clock.moment();
-        if memory.state_due.is_none() {
-            let copy = self.node()?.cluster.read(State::clone);
-            let [state, private] = RowSnapshot::of_state(&copy);
-            drop(copy);
-            self.record(RECORD_ACTION, private.record_query())?;
-            let record = self.record(RECORD_ACTION, state.record_query())?;
-            (memory.state, memory.private) = (Some((state, record)), Some((private, record)));
-            memory.state_due = Some(now.after(STATE_EVERY));
+        let clock = self.node()?.identity.clock;
+        let record = |query| self.record(query);
+        if let Some(TermPoints { writer, .. }) = points {
+            writer.note_stored(keys);
+            // An earlier upload may have left one unfinished.
+            writer.store(archive, keys, record)?;
         }
-        let waiting = memory.secrets.take();
-        if let Some(secrets) = secrets {
-            let same = waiting.filter(|(it, _)| it.record_query() == secrets.record_query());
-            let record = || {
-                let index = self.record(RECORD_ACTION, secrets.record_query());
-                index.map(|index| (secrets.clone(), index))
-            };
-            memory.secrets = Some(same.map_or_else(record, Ok)?);
+        // Every change between the last point and the checkpoint is one that a restore must list.
+        let fresh_until = clock.moment().after(POINT_AGE_MAX);
+        let mut writer = self.prepare_point(points)?;
+        writer.store(archive, keys, record)?;
+        if fresh_until < clock.moment() {
+            writer = self.prepare_point(points)?;
+            writer.store(archive, keys, record)?;
         }
-        let records = [&memory.state, &memory.secrets].into_iter().flatten();
-        if let Some(last) = records.map(|(_, record)| *record).max() {
+        if let Some(last) = writer.recorded_at() {
             let mut signed = self.node()?.signed.subscribe();
             let covered = async move { signed.wait_for(|size| *size > last).await.map(drop) };
-            // If this takes too long, the next upload stores the snapshots.
+            // If this takes too long, the next upload has the checkpoint.
             self.on_runtime(async { drop(tokio::time::timeout(SIGNED_WITHIN, covered).await) })?;
         }
         Ok(())
+    }
+
+    fn prepare_point<'p>(
+        &self,
+        points: &'p mut Option<TermPoints>,
+    ) -> Result<&'p mut PointWriter, ArchiveError> {
+        let (state, changed) = self.node()?.gateway.replica.copy_with_changes();
+        // This fails if the copy may have entries of the next leader.
+        let now = self.node()?.identity.clock.moment();
+        let term = state.applied().map_or(0, |entry| entry.term);
+        let pruned = state.pruned().map_or(0, |pruned| pruned.before);
+        let state_due = now.after(STATE_EVERY);
+        let current = match points.take().filter(|it| it.term == term) {
+            Some(current) => current,
+            None => TermPoints { term, writer: PointWriter::new(secret()?), state_due, pruned },
+        };
+        let points = points.insert(current);
+        // A lifecycle rule may delete the states of pruned records.
+        if points.state_due <= now || points.pruned < pruned {
+            points.writer.end_chain();
+            points.state_due = state_due;
+            points.pruned = pruned;
+        }
+        points.writer.prepare(&state, changed)?;
+        Ok(&mut points.writer)
     }
 
     /// Whether evicted records have unexpired payloads. True if that is not known.
@@ -251,9 +258,12 @@ impl UploadRound {
     }
 
     /// Returns the index of the record.
-    fn record(&self, action: &str, query: String) -> Result<u64, ArchiveError> {
-        let command =
-            Command::Access { actor: GATEWAY_ACTOR.to_owned(), action: action.to_owned(), query };
+    fn record(&self, query: String) -> Result<u64, ArchiveError> {
+        let command = Command::Access {
+            actor: GATEWAY_ACTOR.to_owned(),
+            action: POINT_ACTION.to_owned(),
+            query,
+        };
         let replica = self.node()?.gateway.replica.clone();
         let why = match self.on_runtime(async move { replica.commit(&command).await })? {
             Ok(CommandResult::Recorded { first, .. }) => return Ok(first),
@@ -271,15 +281,6 @@ impl UploadRound {
         let (done, result) = tokio::sync::oneshot::channel();
         drop(self.runtime.spawn(async move { done.send(task.await).is_ok() }));
         result.blocking_recv().map_err(|_| ArchiveError::Stopped)
-    }
-
-    fn with_rows<T>(
-        &self,
-        read: impl FnOnce(&dyn StateRows) -> std::io::Result<T>,
-    ) -> Result<T, ArchiveError> {
-        let stored = self.node()?.gateway.replica.stored().clone();
-        let read = stored.with_image(|image| read(&|after: &[u8], bytes| image.rows(after, bytes)));
-        read.map_err(|error| ArchiveError::Store(format!("cannot read this node's state: {error}")))
     }
 
     fn with_source<T>(
@@ -301,4 +302,10 @@ impl UploadRound {
             goes_on: &|| self.node().is_ok(),
         })
     }
+}
+
+fn secret() -> Result<[u8; 32], ArchiveError> {
+    let mut secret = [0; 32];
+    let failed = |error| ArchiveError::Store(format!("cannot get random bytes: {error}"));
+    getrandom::fill(&mut secret).map(|()| secret).map_err(failed)
 }

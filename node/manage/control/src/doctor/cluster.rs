@@ -6,6 +6,7 @@ use std::time::Duration;
 use tollbook_audit::Head;
 use tollbook_base::times::time;
 use tollbook_raft::{Member, NodeId};
+use tollbook_state::command::TwoPersonMode;
 use tollbook_state::{Micros, State};
 
 use super::DAY_SECONDS;
@@ -56,10 +57,15 @@ pub(super) fn check(
     let absent = bootstrap.members().filter(|(name, _)| !is_member(name));
     // Once the cluster has formed, a listed node that is no member was removed on purpose.
     let awaited = absent.filter(|_| admitted < bootstrap.nodes.len());
+    let remedy = match probe.cluster.read(State::two_person) == TwoPersonMode::Everything {
+        true => {
+            "put an approved token from `tollbook cluster token` into its \
+                 `bootstrap.join_token_file`"
+        }
+        false => "start it, and see its process log",
+    };
     found.extend(awaited.map(|(name, _)| {
-        let message = format!(
-            "node `{name}` of `bootstrap.nodes` has not joined; start it, and see its process log"
-        );
+        let message = format!("node `{name}` of `bootstrap.nodes` has not joined; {remedy}");
         Diagnosis::error("peers", message)
     }));
     if status.members.values().filter(|one| one.voter).count() == 2 {

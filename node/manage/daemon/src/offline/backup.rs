@@ -135,8 +135,8 @@ pub(super) struct StateSource {
 }
 
 impl StateSource {
-    /// Reads the day keys, ordered by grant and day. The last item is an error if the file has
-    /// changed since it was verified, so a caller must read to the end.
+    /// Reads the day keys. The last item is an error if the file has changed since it was
+    /// verified, so a caller must read to the end.
     pub(super) fn day_keys(
         &self,
     ) -> Result<impl Iterator<Item = Result<DiskDayKey, BackupError>>, BackupError> {
@@ -188,9 +188,8 @@ pub fn open_backup(root: &Path, trust: Option<PathBuf>) -> Result<Backup, Backup
 /// Reads the state of a backup with all of its day keys in memory, to decrypt its payloads.
 pub fn read_state(root: &Path) -> Result<StateFile, BackupError> {
     let mut file = StateFile::open(&root.join(STATE))?;
-    for key in file.source.day_keys()? {
-        file.state.hold_day_key(key?);
-    }
+    let keys = file.source.day_keys()?.collect::<Result<_, _>>()?;
+    file.state.hold_day_keys(keys);
     Ok(file)
 }
 

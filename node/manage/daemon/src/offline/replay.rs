@@ -1,16 +1,14 @@
-//! Brings an archived state up to the archive's last signed record, before it is restored.
+//! Accounts for the signed records that are newer than an archive's rows, before they are restored.
 //!
-//! Each record becomes the command that wrote it, and the state machine applies that in memory at
-//! the record's time. Records have no secrets, so some changes cannot be rebuilt. If such a change
-//! may have restricted access, its object is disabled.
+//! Calls charge their quotas, labels and marks, erasures and quarantines take effect, and each
+//! administrative change is listed and gets a lock. The state machine applies all that in memory.
 
-mod changes;
-mod grants;
+mod erasures;
+mod legacy;
+mod listing;
 mod locks;
-mod teams;
 mod tools;
 mod usage;
-mod users;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,16 +17,17 @@ use serde::Serialize;
 use thiserror::Error;
 use uuid::Uuid;
 
-use tollbook_audit::actions::{AdminAction, ObjectKind};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::dir::{Records, RecordsError};
 use tollbook_audit::read::RecordKind;
-use tollbook_base::times::{read_rfc_3339, time};
-use tollbook_evidence::history::{History, HistoryError, RecordedChange};
+use tollbook_base::times::time;
+use tollbook_evidence::history::{HistoryError, RecordedChange};
 use tollbook_state::command::{
     Batch, BatchId, Command, ConsoleCommand, GrantId, LockTarget, Micros, ServerId, TwoPersonMode,
 };
 use tollbook_state::{CommandResult, EntryMeta, Payload, State, codec};
 
+use self::legacy::LegacyReplay;
 use self::usage::PendingUsage;
 use super::restore::ACTOR;
 
@@ -64,8 +63,9 @@ pub struct LaterRecords<'a> {
     pub log: &'a Path,
     /// The size of the newest accepted checkpoint.
     pub signed: u64,
-    /// The number of records whose changes the credentials and known values include.
-    pub secrets: u64,
+    /// Only if version 1.0.0 or 1.1.0 wrote the state: the number of records whose changes the
+    /// credentials and known values include.
+    pub legacy_secrets: Option<u64>,
 }
 
 /// Applies the signed records after `state` to it, and returns the changes that it still lacks.
@@ -74,9 +74,14 @@ pub fn replay(
     later: LaterRecords<'_>,
 ) -> Result<Vec<MissingChange>, ReplayError> {
     let first = state.head().map_or(0, tollbook_audit::Head::size);
-    let mut replay = StateReplay::new(state, later.secrets)?;
-    // Texts and renames stand after the records that depend on them.
-    each_record(later, first, |index, record| replay.look_ahead(index, record))?;
+    let mut replay = StateReplay::new(state)?;
+    if let Some(secrets) = later.legacy_secrets {
+        let mut legacy = LegacyReplay::new(secrets);
+        // Texts and renames stand after the records that depend on them.
+        each_record(later, first, |index, record| legacy.look_ahead(index, record))?;
+        replay.legacy = legacy;
+        replay.is_legacy = true;
+    }
     each_record(later, first, |index, record| {
         let replayed = replay.record(index, record);
         replay.lock_if_refused(index, replayed)
@@ -117,10 +122,9 @@ struct StateReplay<'a> {
     state: &'a mut State,
     /// The time of the record that is being replayed.
     t: Micros,
-    secrets: u64,
-    texts: History,
-    /// The former and the new name of each rename, by its time.
-    renames: BTreeMap<u64, Vec<(String, String)>>,
+    /// Whether changes are rebuilt, and not only listed.
+    is_legacy: bool,
+    legacy: LegacyReplay,
     /// Off during the replay, because the recorded changes had their approvals.
     two_person: TwoPersonMode,
     usage: PendingUsage,
@@ -130,32 +134,19 @@ struct StateReplay<'a> {
 }
 
 impl<'a> StateReplay<'a> {
-    fn new(state: &'a mut State, secrets: u64) -> Result<Self, ReplayError> {
+    fn new(state: &'a mut State) -> Result<Self, ReplayError> {
         let mut replay = Self {
             t: state.now(),
             two_person: state.two_person(),
             state,
-            secrets,
-            texts: History::default(),
-            renames: BTreeMap::new(),
+            is_legacy: false,
+            legacy: LegacyReplay::default(),
             usage: PendingUsage::default(),
             stand_ins: BTreeMap::new(),
             missing: Vec::new(),
         };
         replay.set_two_person(TwoPersonMode::Never)?;
         Ok(replay)
-    }
-
-    fn look_ahead(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
-        if RecordKind::Text.is_of(record) {
-            self.texts.add(index, record)?;
-        } else if RecordKind::Admin.is_of(record) {
-            let change = RecordedChange::parse(index, record)?;
-            if change.action() == AdminAction::OwnerRename {
-                self.renames.entry(change.t).or_default().push((change.target, change.name));
-            }
-        }
-        Ok(())
     }
 
     fn record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
@@ -172,7 +163,7 @@ impl<'a> StateReplay<'a> {
         } else if RecordKind::Admin.is_of(record) {
             let change = RecordedChange::parse(index, record)?;
             self.advance_to(change.t)?;
-            let result = self.change(&change)?;
+            let result = if self.is_legacy { self.rebuild(&change)? } else { self.list(&change)? };
             self.note(change, result);
             Ok(())
         } else {
@@ -187,7 +178,7 @@ impl<'a> StateReplay<'a> {
             ChangeResult::Disabled(what) => (Some(what.to_owned()), None),
             ChangeResult::Locked(target) => (None, Some(target)),
         };
-        let mut repeat = changes::repeating_command(&change);
+        let mut repeat = listing::repeating_command(&change);
         // The records of tools name their server only by its ID.
         if let Some(server) = server_id(&change.target).and_then(|id| self.state.server(&id)) {
             repeat = format!("{repeat} {}", server.name);
@@ -229,7 +220,7 @@ impl<'a> StateReplay<'a> {
         let mut missing = Vec::new();
         for (mut change, target) in std::mem::take(&mut self.missing) {
             if let Some(target) = target {
-                let lock = self.lock_for_repair(target)?;
+                let lock = self.lock_for_repair(target, &change.change)?;
                 change.disabled = lock.map(|id| format!("the calls that lock {id} stops"));
             }
             missing.push(change);
@@ -273,32 +264,10 @@ impl<'a> StateReplay<'a> {
         }
         otherwise
     }
-
-    /// The text whose digest is the change's field `digest`.
-    fn text_of(&self, change: &RecordedChange) -> Option<String> {
-        Some(self.texts.text(after(change, "digest")?).ok()?.1.to_owned())
-    }
 }
 
 fn parse<T: serde::de::DeserializeOwned>(index: u64, record: &[u8]) -> Result<T, HistoryError> {
     serde_json::from_slice(record).map_err(|_| HistoryError::Malformed(index))
-}
-
-/// A field's value after the change, if it is set.
-fn after<'c>(change: &'c RecordedChange, name: &str) -> Option<&'c str> {
-    let field = change.fields.iter().find(|field| field.name == name)?;
-    Some(field.after.as_str()).filter(|value| !value.is_empty())
-}
-
-fn time_after(change: &RecordedChange, name: &str) -> Option<Micros> {
-    read_rfc_3339(after(change, name)?)
-}
-
-/// The items of a list field. `None` if the record had no room for all of them.
-fn list_after(change: &RecordedChange, name: &str) -> Option<Vec<String>> {
-    let list = after(change, name).unwrap_or_default();
-    let items = list.split(", ").filter(|item| !item.is_empty()).map(str::to_owned);
-    (!list.ends_with('…')).then(|| items.collect())
 }
 
 fn grant_id(text: &str) -> Option<GrantId> {

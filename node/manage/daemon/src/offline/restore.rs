@@ -13,12 +13,13 @@ use tollbook_base::clock::Clock;
 use tollbook_control::config::Config;
 use tollbook_control::dir::{ClusterKeys, DataDirBuilder, DirError};
 use tollbook_control::version;
+use tollbook_state::catalog::{CredentialChange, StateChange};
 use tollbook_state::command::TeamObject;
 use tollbook_state::command::{
     Command, Genesis, GrantId, MAX_CLUSTER_VERSION, Micros, SenderCommand, SetHolder,
 };
 use tollbook_state::{
-    Account, CommandResult, Counter, DiskDayKey, RowKind, State, UserKey, limits,
+    Account, CommandResult, Counter, Credential, DiskDayKey, RowKind, State, UserKey, limits,
 };
 use tollbook_upstream::vault::VaultError;
 
@@ -39,7 +40,7 @@ use self::objects::{
 const LOCK_MARGIN_US: u64 = 3_600_000_000;
 
 /// How many of the backup's day keys are in memory at a time.
-const DAY_KEYS_AT_ONCE: usize = 16_384;
+const DAY_KEYS_AT_ONCE: usize = 1 << 20;
 
 /// The actor of the changes in the new log.
 pub(super) const ACTOR: &str = "restore";
@@ -104,7 +105,7 @@ pub struct Restored {
     /// Counters whose window has not ended.
     pub counters: usize,
     pub credentials: usize,
-    /// The names of credentials that were lost because no key was given.
+    /// The names of credentials that were lost, with their shard or because no key was given.
     pub lost: Vec<String>,
     /// Encrypted day keys of restored grants that were lost because no key was given.
     pub lost_day_keys: usize,
@@ -113,6 +114,8 @@ pub struct Restored {
     pub lost_known_values: usize,
     /// Marks that were lost because their key is missing.
     pub lost_marks: usize,
+    /// The kinds of rows that the new cluster has refused. Each has a lock on all calls.
+    pub refused: Vec<String>,
 }
 
 /// Creates the data directory of a cluster's first node. On return it is either complete or absent.
@@ -127,6 +130,8 @@ pub async fn restore(
     let prior = backup.newest_checkpoint();
     let prior = prior.ok_or(RestoreError::NoCheckpoint)?;
     let now = Clock::default().wall();
+    // An archive may have lost the data keys, and the key then opens nothing.
+    let choices = RestoreChoices { key: backup.state.vault().and(choices.key), ..choices };
     let open = choices.key.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
     let (making, _mark) = DataDirBuilder::begin_restore(root, &config.node.name)?;
@@ -154,9 +159,11 @@ pub async fn restore(
     alone.close().await;
     let restored = restored?;
     making.finish(config, &keys)?;
-    Ok(match open {
-        Some(_) => Restored { credentials: credentials::names(&backup.state).len(), ..restored },
-        None => Restored { lost: credentials::names(&backup.state), ..restored },
+    let is_restored = |one: &Credential| open.is_some() && one.has_value();
+    Ok(Restored {
+        credentials: credentials::names(&backup.state, is_restored).len(),
+        lost: credentials::names(&backup.state, |one| !is_restored(one)),
+        ..restored
     })
 }
 
@@ -168,7 +175,9 @@ async fn take_over(
     now: Micros,
 ) -> Result<Restored, RestoreError> {
     let state = &backup.state;
-    let (grants, has_key) = (choices.grants, choices.key.is_some());
+    let grants = choices.grants;
+    let mut secrets = state.credentials().filter(|one| one.payload_generation().is_some());
+    let has_key = choices.key.is_some() && secrets.all(Credential::has_value);
     let software = version::software;
     let begin = [
         Command::Genesis(genesis),
@@ -193,15 +202,23 @@ async fn take_over(
         has_key,
         now,
     };
+    let mut refused = Vec::new();
     for kind in state.row_kinds() {
         let (what, commands) = source.commands(kind);
-        put(alone, what, &commands).await?;
+        refused.extend(refusal(alone, &commands).await?.map(|why| format!("{what}: {why}")));
         if kind == RowKind::DayKey && has_key {
-            put_sealed_keys(alone, backup, &source.live).await?;
+            refused.extend(put_sealed_keys(alone, backup, &source.live).await?);
         }
     }
     if choices.is_locked {
         alone.lock_all(ACTOR, "restored from a backup or an archive").await?;
+    }
+    // A refused row may have been a restriction. But a restore that fails helps nobody, so an
+    // administrator decides.
+    for what in &refused {
+        let kind = what.split(':').next().unwrap_or_default();
+        let reason = format!("could not restore {kind}; create it again, then remove this lock");
+        alone.lock_all(ACTOR, &reason).await?;
     }
     let stop = Command::NodeStop { software: software() };
     put(alone, "the final records", &[stop]).await?;
@@ -215,6 +232,7 @@ async fn take_over(
         known_values: if has_key { values } else { 0 },
         lost_known_values: if has_key { 0 } else { values },
         lost_marks: state.marks().filter(|it| now < it.until && !source.keeps_marks()).count(),
+        refused,
         ..Restored::default()
     })
 }
@@ -257,7 +275,11 @@ impl RestoreSource<'_> {
     fn team_objects(&self) -> Vec<Command> {
         self.state.team_object_commands(ACTOR, |object| match object {
             TeamObject::Server(_) | TeamObject::Policy(_) => true,
-            TeamObject::Credential(_) => self.has_key,
+            TeamObject::Credential(name) => self.credentials.iter().any(|command| {
+                let change = StateChange::of(command);
+                matches!(change, StateChange::Credential(CredentialChange::Put(put))
+                    if put.name == *name && put.owner.is_none())
+            }),
             // A lock may expire during the restore, and then could not be moved.
             TeamObject::Lock(id) => {
                 let soon = Micros(self.now.0.saturating_add(LOCK_MARGIN_US));
@@ -285,8 +307,8 @@ impl RestoreSource<'_> {
             RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
             RowKind::Shadow => ("a shadow policy", state.shadows().map(shadow).collect()),
             RowKind::Team => ("a team", state.team_commands(ACTOR)),
-RowKind::TeamObject => ("a guardrail or a team's object", self.team_objects()),
-RowKind::User => ("a user's ID", users(state)),
+            RowKind::TeamObject => ("a guardrail or a team's object", self.team_objects()),
+            RowKind::User => ("a user's ID", users(state)),
             RowKind::Grant => ("a grant", self.live_grants()),
             RowKind::Issuer => ("a trusted issuer", state.issuer_commands(ACTOR)),
             RowKind::DayKey => ("a day key", self.plain_day_keys()),
@@ -377,19 +399,23 @@ RowKind::User => ("a user's ID", users(state)),
     }
 }
 
-/// Streams the encrypted day keys of the `live` grants from the backup's file.
+/// Streams the encrypted day keys of the `live` grants from the backup's file. Says so if any is
+/// refused.
 async fn put_sealed_keys(
     alone: &OfflineCluster,
     backup: &Backup,
     live: &BTreeSet<GrantId>,
-) -> Result<(), RestoreError> {
+) -> Result<Option<String>, RestoreError> {
+    let mut refused = None;
     let mut stored = backup.source.day_keys()?;
     loop {
         let mut keys: Vec<DiskDayKey> =
             stored.by_ref().take(DAY_KEYS_AT_ONCE).collect::<Result<_, _>>()?;
         if keys.is_empty() {
-            return Ok(());
+            return Ok(refused.map(|why| format!("a day key: {why}")));
         }
+        // An archive has them by day.
+        keys.sort_unstable_by_key(|key| (key.grant, key.day));
         // The file still has the keys that the replay of an archive's records has erased.
         keys.retain(|key| {
             live.contains(&key.grant) && backup.state.day_key(&key.grant, key.day).is_some()
@@ -403,7 +429,7 @@ async fn put_sealed_keys(
                 Some(Command::SealedKeysPut { grant, keys, replaces: false })
             })
             .collect();
-        put(alone, "a day key", &puts).await?;
+        refused = refusal(alone, &puts).await?.or(refused);
     }
 }
 
@@ -412,11 +438,19 @@ async fn put(
     what: &'static str,
     commands: &[Command],
 ) -> Result<(), RestoreError> {
-    for result in alone.commit(commands).await? {
-        if !matches!(result, CommandResult::Put { .. } | CommandResult::Recorded { .. }) {
-            let answer = result.to_string();
-            return Err(RestoreError::Refused { what, answer });
-        }
-    }
-    Ok(())
+    let refused = refusal(alone, commands).await?;
+    refused.map_or(Ok(()), |answer| Err(RestoreError::Refused { what, answer }))
+}
+
+/// Commits all commands. If the state machine refuses any, says why it refused the first.
+async fn refusal(
+    alone: &OfflineCluster,
+    commands: &[Command],
+) -> Result<Option<String>, NodeError> {
+    let mut results = alone.commit(commands).await?;
+    results.retain(|it| !matches!(it, CommandResult::Put { .. } | CommandResult::Recorded { .. }));
+    Ok(results.first().map(|first| match results.len() {
+        1 => first.to_string(),
+        count => format!("{first} ({count} times)"),
+    }))
 }

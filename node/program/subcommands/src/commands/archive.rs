@@ -9,15 +9,17 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use tollbook_archive::{ArchiveError, FileKind, UnpackPurpose, Unpacked};
+use tollbook_archive::{ArchiveError, FileKind, UnpackPurpose};
 use tollbook_audit::payload::add_payloads;
 use tollbook_base::times::time;
-use tollbook_daemon::offline::backup::Backup;
 
 use self::drill::DrillArgs;
-use self::source::{ArchiveSourceArgs, OpenedArchive, of_archive, texts};
+use self::source::{
+    ArchiveSourceArgs, OpenedArchive, RestoreWishes, add_later_records, of_archive, texts,
+    unrecorded,
+};
 use self::work_folder::{ResumableFolder, temporary_folder};
-use super::backup::{NewClusterArgs, create_cluster, origin, payload_rows};
+use super::backup::{NewClusterArgs, create_cluster, origin, payload_rows, restore_temporarily};
 use super::{Exit, Failure, Output, note, out};
 
 /// From this many segments on, a restore of the whole log takes minutes.
@@ -25,10 +27,11 @@ const MANY_SEGMENTS: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ArchiveCommand {
-    /// Verify the archive's audit log, states, payloads and keys
+    /// Verify the archive's audit log, rows, payloads and keys, and try a restore without a key
     ///
     /// Exits with 3 if an object that the audit log requires is missing, changed, overwritten or
-    /// has a delete marker. Needs room for the whole log in `TMPDIR`.
+    /// has a delete marker, or if a row cannot be restored. Needs room for the whole log in
+    /// `TMPDIR`.
     #[command(after_help = "Example:\n  \
         tollbook archive verify --config /etc/tollbook/tollbook.toml --trust trust.policy")]
     Verify {
@@ -57,9 +60,9 @@ pub(super) enum ArchiveCommand {
     },
     /// Create a new cluster from the archive, after the loss of every node
     ///
-    /// The new cluster starts with all calls locked. The command replays the records that are newer
-    /// than the archived state, and lists the changes that it cannot rebuild. Without --recent,
-    /// it needs room for the whole log in `TMPDIR`. After an interruption, repeat it to resume.
+    /// The new cluster starts with all calls locked. The command loads the rows of the last upload,
+    /// and lists each later change with a lock of its own. Without --recent, it needs room for the
+    /// whole log in `TMPDIR`. After an interruption, repeat it to resume.
     #[command(after_help = "Example:\n  \
         tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent")]
     Restore {
@@ -67,9 +70,13 @@ pub(super) enum ArchiveCommand {
         source: ArchiveSourceArgs,
         #[command(flatten)]
         cluster: Box<NewClusterArgs>,
-        /// Verify only the newest state and the records after it, however old the audit log is
+        /// Verify only the newest rows and the records after them, however old the audit log is
         #[arg(long)]
         recent: bool,
+        /// If objects are damaged, restore the last good point and say what is lost; implies
+        /// --recent
+        #[arg(long)]
+        accept_loss: bool,
         /// Trust file with the accepted signing keys [default: the archive's own]
         #[arg(long, value_name = "FILE")]
         trust: Option<PathBuf>,
@@ -94,11 +101,7 @@ pub(super) struct ArchiveConfigArgs {
 pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failure> {
     match command {
         ArchiveCommand::Verify { source, settings, trust } => {
-            let archive = source.open(settings.config.as_deref(), trust)?;
-            let folder = temporary_folder()?;
-            let (unpacked, mut backup) = archive.read(folder.path(), UnpackPurpose::Verify)?;
-            add_payloads(folder.path(), &mut backup.report);
-            show(&unpacked, &backup, output)
+            verify(&source.open(settings.config.as_deref(), trust)?, output)
         }
         ArchiveCommand::Download { folder, source, settings } => {
             let OpenedArchive { archive, keys, .. } =
@@ -112,8 +115,10 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
             out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
         }
-        ArchiveCommand::Restore { source, cluster, recent, trust } => {
-            restore(source.open(cluster.config.as_deref(), trust)?, *cluster, recent, output)
+        ArchiveCommand::Restore { source, cluster, recent, accept_loss, trust } => {
+            let has_key = cluster.key()?.is_some();
+            let wishes = RestoreWishes { is_recent: recent, has_key, accepts_loss: accept_loss };
+            restore(source.open(cluster.config.as_deref(), trust)?, *cluster, wishes, output)
         }
         ArchiveCommand::Drill(args) => drill::run(args, output),
     }
@@ -122,19 +127,18 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
 fn restore(
     mut source: OpenedArchive,
     cluster: NewClusterArgs,
-    is_recent: bool,
+    wishes: RestoreWishes,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let has_key = cluster.key()?.is_some();
-    let purpose = if is_recent { UnpackPurpose::RestoreRecent } else { UnpackPurpose::Restore };
-    if !is_recent
+    if !wishes.is_recent
+        && !wishes.accepts_loss
         && source.archive.files(FileKind::Segment).is_ok_and(|it| it.len() > MANY_SEGMENTS)
     {
-        note("reading the whole audit log; with --recent, a restore reads about one hour of it");
+        note("reading the whole audit log; with --recent, a restore reads only its end");
     }
     let folder = ResumableFolder::open(source.archive.log())?;
     source.archive = source.archive.cached_in(folder.path());
-    let read = source.read_to_restore(&folder.unpacked(), purpose, has_key);
+    let read = source.read_to_restore(&folder.unpacked(), wishes);
     let restored = read.and_then(|(backup, missing)| {
         create_cluster(&backup, cluster, (true, Some(missing)), output)
     });
@@ -149,15 +153,25 @@ fn restore(
     Ok(Exit::Done)
 }
 
-fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Failure> {
-    let (report, problems) = (&backup.report, texts(&unpacked.problems));
+fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
+    let folder = temporary_folder()?;
+    let files = folder.path().join("unpacked");
+    let (unpacked, mut backup) = archive.read(&files, UnpackPurpose::Verify)?;
+    add_payloads(&files, &mut backup.report);
+    let taken = time(backup.state.now());
+    add_later_records(&files, &unpacked, &mut backup)?;
+    note("restoring the rows into a temporary node");
+    let restored = restore_temporarily(&backup, None, &folder.path().join("node"))?;
+    let mut problems = texts(&unpacked.problems);
+    problems.extend(restored.refused.iter().map(|what| format!("cannot restore {what}")));
+    let report = &backup.report;
     let mut rows = vec![
         ("audit log", report.verdict.name().to_owned()),
-        ("log", origin(backup)),
+        ("log", origin(&backup)),
         ("first record", unpacked.first_record.to_string()),
         ("records", report.records.to_string()),
         ("last record", time(report.last_us)),
-        ("state", format!("signed, as of {}", time(backup.state.now()))),
+        ("state", format!("signed, as of {taken}")),
         ("keys", unpacked.secrets.map_or("not read", |_| "signed").to_owned()),
     ];
     rows.extend(report.payloads.iter().flat_map(payload_rows));
@@ -172,10 +186,16 @@ fn show(unpacked: &Unpacked, backup: &Backup, output: Output) -> Result<Exit, Fa
     if unpacked.secrets.is_none() {
         not_checked.push("the day keys, without which no payload can be read".to_owned());
     }
+    not_checked.extend(unpacked.unrecorded.iter().map(|key| unrecorded(key)));
+    not_checked.push(
+        "restoring credentials, known values, marks and day keys, which needs a key; run `tollbook \
+         archive drill`"
+            .to_owned(),
+    );
     rows.extend(not_checked.iter().map(|line| ("not checked", line.clone())));
     let shown = json!({
         "audit_log": serde_json::from_str::<serde_json::Value>(&report.to_json()).ok(),
-        "state_taken": time(backup.state.now()),
+        "state_taken": taken,
         "has_keys": unpacked.secrets.is_some(),
         "problems": problems,
         "not_checked": not_checked,

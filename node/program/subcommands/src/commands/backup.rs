@@ -14,6 +14,7 @@ use tollbook_audit::report::Strictness;
 use tollbook_base::times::time;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
+use tollbook_control::doctor::recovery;
 use tollbook_daemon::offline::backup::{self, BackupError};
 use tollbook_daemon::offline::replay::MissingChange;
 use tollbook_daemon::offline::restore::{
@@ -187,6 +188,9 @@ struct RestoredNode {
     /// From an archive: the recorded changes that could not be rebuilt.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing_changes: Option<Vec<MissingChange>>,
+    /// The kinds of rows that the new cluster has refused. Each has a lock on all calls.
+    not_restored: Vec<String>,
+    next_steps: Vec<String>,
 }
 
 pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure> {
@@ -322,6 +326,11 @@ pub(super) fn create_cluster(
     let restored = runtime()?.block_on(restoring).map_err(of_restore)?;
     let dir = Dir::at(&restore.dir);
     let shown = restore.dir.display();
+    let mut serve = format!("tollbook serve --dir {shown}");
+    serve.extend(restore.config.map(|file| format!(" --config {}", file.display())));
+    let is_locked = is_locked || !restored.refused.is_empty();
+    let mut next_steps = vec![format!("start the node with `{serve}`")];
+    next_steps.extend(recovery::next_steps(1, is_locked));
     let made = RestoredNode {
         dir: shown.to_string(),
         origin: config.cluster.origin,
@@ -341,21 +350,23 @@ pub(super) fn create_cluster(
         state_signed: backup.is_state_signed,
         not_checked: backup.not_checked(),
         missing_changes,
+        not_restored: restored.refused,
+        next_steps,
     };
     out::object(output, &made, &restored_rows(&made))?;
     let undefined = Vec::from_iter(backup.state.servers_without_definition().map(|it| &*it.name));
     if !undefined.is_empty() {
         warn(&format!(
-            "the archive lacks the state's private part, so no destination, issuer, check or \
-             OAuth connection was restored, and these servers have no definition: {}; apply your \
+            "the archive lacks private rows, so destinations, issuers, checks and OAuth \
+             connections may be missing, and these servers have no definition: {}; apply your \
              configuration, or restore again if `archive.keys_url` was wrong",
             undefined.join(", ")
         ));
     }
-    let mut serve = format!("tollbook serve --dir {shown}");
-    serve.extend(restore.config.map(|file| format!(" --config {}", file.display())));
-    advise(&made, grants, &time(backup.state.now()), &serve);
-    super::lock::advise_after_recovery(is_locked);
+    advise(&made, grants, &time(backup.state.now()));
+    for (done, step) in made.next_steps.iter().enumerate() {
+        note(&format!("next step {}: {step}", done + 1));
+    }
     Ok(())
 }
 
@@ -374,6 +385,7 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         ("trust file", made.trust_policy.clone()),
     ];
     rows.extend(missing_rows(made.missing_changes.as_deref().unwrap_or_default()));
+    rows.extend(made.not_restored.iter().map(|what| ("not restored", what.clone())));
     rows
 }
 
@@ -425,14 +437,14 @@ fn apply_settings(config: &mut Config, file: Option<&Path>) -> Result<(), Failur
 }
 
 /// Prints the warnings that the operator must review before starting the restored node.
-fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
+fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
     for line in &made.not_checked {
         warn(&format!("not checked: {line}"));
     }
     if !made.lost_credentials.is_empty() {
         warn(&format!(
-            "these credentials were not restored, which needs `--seal-key` or `--recovery-key`; \
-             set them again: {}",
+            "these credentials were not restored, which needs their values, and `--seal-key` or \
+             `--recovery-key`; set them again: {}",
             made.lost_credentials.join(", ")
         ));
     }
@@ -466,10 +478,7 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
         );
     }
     if made.missing_changes.is_some() {
-        return note(&format!(
-            "calls and changes after the archive's last record are lost; start the node with \
-             `{serve}`"
-        ));
+        return note("calls and changes after the archive's last record are lost");
     }
     if grants == Grants::Keep && made.grants > 0 {
         warn(&format!(
@@ -477,7 +486,7 @@ fn advise(made: &RestoredNode, grants: Grants, taken: &str, serve: &str) {
              before you let clients connect"
         ));
     }
-    note(&format!("quota usage after {taken} is not counted; start the node with `{serve}`"));
+    note(&format!("quota usage after {taken} is not counted"));
 }
 
 /// Reads the key that decrypts a backup's secrets, from `--seal-key` or `--recovery-key`.

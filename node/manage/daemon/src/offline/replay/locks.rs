@@ -1,61 +1,21 @@
-//! Replays locks, and places those that stand in for changes which cannot be rebuilt.
+//! Places the locks that stand in for changes which the restored cluster lacks.
 
 use tollbook_evidence::history::RecordedChange;
-use tollbook_state::command::{LockCommand, LockId, LockSource, LockTarget, LockTerms, UserId};
-
-use super::{
-    ACTOR, ChangeResult, ReplayError, StateReplay, after, grant_id, server_id, time_after,
+use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::{
+    Command, GrantId, GrantPut, LockCommand, LockId, LockSource, LockTarget, LockTerms, ServerId,
+    TokenHash,
 };
 
-const REPAIR_REASON: &str =
-    "the restore could not rebuild a change; repeat the change, then remove this lock";
+use super::{ACTOR, ReplayError, StateReplay};
+
+/// The ID and the hash of a token that is thrown away.
+pub(super) fn unknown_token() -> Result<(GrantId, TokenHash), ReplayError> {
+    let token = Token::generate(TokenClass::Grant).map_err(|_| ReplayError::Refused("a token"))?;
+    Ok((GrantId(token.id()), token.hash()))
+}
 
 impl StateReplay<'_> {
-    pub(super) fn lock_change(
-        &mut self,
-        change: &RecordedChange,
-    ) -> Result<ChangeResult, ReplayError> {
-        let id = LockId::parse(&change.target).ok_or(ReplayError::Refused("a lock"))?;
-        let (actor, until) = (ACTOR.to_owned(), time_after(change, "expires"));
-        if !matches!(&*change.action, "lock_add" | "lock_set") {
-            self.forget_missing(change);
-            self.run(LockCommand::Remove { actor, id });
-            return Ok(ChangeResult::Done);
-        }
-        if self.state.lock(id).is_some() && self.run(LockCommand::SetEnd { actor, id, until }) {
-            return Ok(ChangeResult::Done);
-        }
-        let target = self.target_of(change)?;
-        if !self.exists(&target) {
-            return Ok(ChangeResult::Missing);
-        }
-        let is_source = |source: &LockSource| Some(source.name()) == after(change, "source");
-        let terms = LockTerms {
-            id,
-            target: target.clone(),
-            reason: after(change, "reason").unwrap_or(ACTOR).to_owned(),
-            source: LockSource::ALL.into_iter().find(is_source).unwrap_or(LockSource::Recovery),
-            author: change.actor.clone(),
-            until,
-        };
-        let add = LockCommand::Add { actor: ACTOR.to_owned(), terms };
-        Ok(self.run_or(Some(add), ChangeResult::Locked(target)))
-    }
-
-    fn target_of(&mut self, change: &RecordedChange) -> Result<LockTarget, ReplayError> {
-        let mut target = LockTarget {
-            server: after(change, "server").and_then(server_id),
-            tool: after(change, "tool").map(str::to_owned),
-            user: after(change, "user_id").and_then(UserId::parse),
-            grant: after(change, "grant").and_then(grant_id),
-        };
-        // A user who is newer than the state gets another ID here.
-        if target.user.is_some_and(|id| self.state.user(&id).is_none()) {
-            target.user = self.user_target(after(change, "user").unwrap_or_default())?.user;
-        }
-        Ok(target)
-    }
-
     /// All calls of a user.
     pub(super) fn user_target(&mut self, name: &str) -> Result<LockTarget, ReplayError> {
         if self.state.user_named(name).is_none() {
@@ -65,34 +25,58 @@ impl StateReplay<'_> {
         Ok(LockTarget { user: Some(user.id), ..LockTarget::default() })
     }
 
+    /// A revoked grant of this user. Commands need one to know a user who is newer than the state.
+    pub(super) fn stand_in(&mut self, owner: &str) -> Result<GrantId, ReplayError> {
+        if let Some(grant) = self.stand_ins.get(owner).filter(|it| self.state.grant(it).is_some()) {
+            return Ok(*grant);
+        }
+        let ((grant, token), actor) = (unknown_token()?, ACTOR.to_owned());
+        let put = Command::GrantPut(GrantPut {
+            actor: actor.clone(),
+            grant,
+            label: format!("{ACTOR}-{}", String::from_utf8_lossy(&grant.0)),
+            owner: Some(owner.to_owned()),
+            server: ServerId::ALL,
+            policy: None,
+            token,
+            not_before: None,
+            expires: None,
+            expected: 0,
+        });
+        let is_made =
+            self.run(put) && self.run(Command::GrantRevoke { actor, grant, expected: None });
+        is_made.then_some(()).ok_or(ReplayError::Refused("a user"))?;
+        self.stand_ins.insert(owner.to_owned(), grant);
+        Ok(grant)
+    }
+
     /// Whether a restored cluster can get calls that match the target.
-    fn exists(&self, target: &LockTarget) -> bool {
+    pub(super) fn exists(&self, target: &LockTarget) -> bool {
         let is_active = |id| self.state.grant(&id).is_some_and(|it| it.revoked_at.is_none());
         target.server.is_none_or(|id| self.state.server(&id).is_some())
             && target.grant.is_none_or(is_active)
     }
 
-    /// Locks the target, unless it is gone. Several changes of one object share a lock.
+    /// Gives a change a lock of its own, unless the target is gone.
     pub(super) fn lock_for_repair(
         &mut self,
         target: LockTarget,
+        change: &RecordedChange,
     ) -> Result<Option<LockId>, ReplayError> {
         if !self.exists(&target) {
             return Ok(None);
         }
-        let placed = self.state.locks(self.t).map(|lock| &lock.terms);
-        let mut placed = placed.filter(|it| it.target == target && it.reason == REPAIR_REASON);
-        if let Some(id) = placed.next().map(|terms| terms.id) {
-            return Ok(Some(id));
-        }
-        drop(placed);
         // The lock on all calls takes the lowest free ID.
         let free = (1..=u32::MAX).map(LockId).find(|id| self.state.lock(*id).is_none());
         let id = free.ok_or(ReplayError::Refused("a lock"))?;
         let terms = LockTerms {
             id,
             target,
-            reason: REPAIR_REASON.to_owned(),
+            reason: format!(
+                "the restore could not rebuild record {} (`{}`); repeat that change, then remove \
+                 this lock",
+                change.index, change.action
+            ),
             source: LockSource::Recovery,
             author: ACTOR.to_owned(),
             until: None,

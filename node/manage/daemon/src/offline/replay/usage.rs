@@ -102,10 +102,6 @@ impl StateReplay<'_> {
         for label in self.labels_of(&intent) {
             self.add_seen(grant, label, 1);
         }
-        if !intent.marks.is_empty() {
-            let marks = self.marks_of(&intent, grant)?;
-            self.usage.marks.insert(intent.call.clone(), marks);
-        }
         let mut held = Vec::new();
         for reserved in &intent.reservations {
             let key = self.counter_key(&intent, grant, reserved);
@@ -115,7 +111,11 @@ impl StateReplay<'_> {
             held.push((key, reserved.amount));
         }
         if !held.is_empty() {
-            self.usage.open.insert(intent.call, held);
+            self.usage.open.insert(intent.call.clone(), held);
+        }
+        if !intent.marks.is_empty() {
+            let marks = self.marks_of(&intent, grant)?;
+            self.usage.marks.insert(intent.call, marks);
         }
         Ok(())
     }
@@ -218,6 +218,10 @@ impl StateReplay<'_> {
     ) -> Result<Vec<Mark>, ReplayError> {
         if let Some(owner) = self.usage.owners.get(&grant).cloned() {
             grant = self.stand_in(&owner)?;
+        }
+        // The first mark creates the key, without which it matches nothing.
+        if self.state.vault().is_some() && self.state.holder_key(SetHolder::Marks).is_none() {
+            return Err(ReplayError::Refused("a mark"));
         }
         let holder = self.state.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
         let marks = intent.marks.iter().map(|(hash, until)| {

@@ -211,8 +211,10 @@ pub(super) fn legal_holds(state: &State) -> Vec<Command> {
 }
 
 pub(super) fn locks(state: &State, now: Micros) -> Vec<Command> {
-    let locks = state
-        .locks(now)
-        .map(|lock| LockCommand::Add { actor: ACTOR.to_owned(), terms: lock.terms.clone() });
+    let locks = state.locks(now).map(|lock| LockCommand::Restore {
+        actor: ACTOR.to_owned(),
+        terms: lock.terms.clone(),
+        placed: lock.placed,
+    });
     locks.map(Command::from).collect()
 }

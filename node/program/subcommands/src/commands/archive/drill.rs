@@ -15,7 +15,7 @@ use tollbook_base::times::time;
 use tollbook_daemon::offline::replay::MissingChange;
 use tollbook_evidence::recheck::{self, RecheckEvent, RecheckTotals};
 
-use super::source::{ArchiveSourceArgs, OpenedArchive, texts};
+use super::source::{ArchiveSourceArgs, OpenedArchive, RestoreWishes, texts};
 use super::work_folder::temporary_folder;
 use super::{ArchiveConfigArgs, exit_of};
 use crate::commands::audit::BackupKeyArgs;
@@ -69,7 +69,8 @@ pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
     let began = Instant::now();
     let archive = args.source.open(args.settings.config.as_deref(), args.trust.clone())?;
     note("step 1 of 3: restoring into a temporary node");
-    let at_risk = restore(&archive, &args.key)?;
+    let mut problems = Vec::new();
+    let at_risk = restore(&archive, &args.key, &mut problems)?;
     let restored = began.elapsed();
 
     note("step 2 of 3: verifying the whole archive");
@@ -78,7 +79,7 @@ pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
     let verified = began.elapsed();
 
     note("step 3 of 3: rechecking the calls");
-    let mut problems = texts(&unpacked.problems);
+    problems.extend(texts(&unpacked.problems));
     let totals = recheck_calls(folder.path(), &args.key, args.trust, &mut problems)?;
     let mut not_checked = backup.not_checked();
     if !args.key.is_given() {
@@ -103,11 +104,17 @@ pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
 }
 
 /// Restores as `archive restore --recent` does.
-fn restore(archive: &OpenedArchive, key: &BackupKeyArgs) -> Result<DataAtRisk, Failure> {
+fn restore(
+    archive: &OpenedArchive,
+    key: &BackupKeyArgs,
+    problems: &mut Vec<String>,
+) -> Result<DataAtRisk, Failure> {
     let (key, now, folder) = (key.key()?, Clock::default().wall(), temporary_folder()?);
-    let (unpacked, purpose) = (folder.path().join("unpacked"), UnpackPurpose::RestoreRecent);
-    let (backup, missing_changes) = archive.read_to_restore(&unpacked, purpose, key.is_some())?;
+    let wishes = RestoreWishes { is_recent: true, has_key: key.is_some(), accepts_loss: false };
+    let (backup, missing_changes) =
+        archive.read_to_restore(&folder.path().join("unpacked"), wishes)?;
     let restored = restore_temporarily(&backup, key.as_ref(), &folder.path().join("node"))?;
+    problems.extend(restored.refused.iter().map(|what| format!("cannot restore {what}")));
     let servers = backup.state.servers_without_definition();
     Ok(DataAtRisk {
         after: time(backup.report.last_us),

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use clap::Args;
 
 use tollbook_archive::{
-    Archive, ArchiveError, ObjectFault, ObjectProblem, ObjectStore, UnpackPurpose, Unpacked,
+    Archive, ArchiveError, ArchivedState, ObjectFault, ObjectProblem, ObjectStore, UnpackPurpose,
+    Unpacked,
 };
 use tollbook_audit::report::Strictness;
 use tollbook_audit::trust::Trust;
+use tollbook_base::times::time;
 use tollbook_control::archive::ArchiveStores;
 use tollbook_control::config::ArchiveSettings;
 use tollbook_control::dir::Dir;
@@ -21,6 +23,11 @@ use crate::commands::backup::of_backup;
 use crate::commands::run::failure;
 use crate::commands::{Exit, Failure, note, warn};
 
+/// A restore reads only the records after a point, so older damage does not matter. An idle cluster
+/// has a checkpoint every hour, and a point every day.
+const CHECKPOINTS_BACK_MAX: usize = 32;
+const ACCEPT_LOSS: &str = "repeat the command with --accept-loss";
+
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ArchiveSourceArgs {
     /// A bucket's URL or a folder, in place of the setting `archive.url`
@@ -29,6 +36,15 @@ pub(in crate::commands) struct ArchiveSourceArgs {
     /// The audit log to read, if the archive has several
     #[arg(long, value_name = "ID")]
     log_id: Option<String>,
+}
+
+/// What the operator has said about a restore.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RestoreWishes {
+    pub(super) is_recent: bool,
+    /// The operator expects credentials.
+    pub(super) has_key: bool,
+    pub(super) accepts_loss: bool,
 }
 
 #[derive(Clone)]
@@ -95,8 +111,12 @@ impl OpenedArchive {
         let keys = self.keys.clone();
         let unpacked = tollbook_archive::unpack(&self.archive, keys, (folder, purpose), &mut note);
         let mut unpacked = unpacked.map_err(of_archive)?;
-        let is_due = unpacked.state.is_some_and(|state| state.recorded_at < unpacked.settled);
-        if self.must_have_keys && is_due && unpacked.secrets.is_none() {
+        // Version 1.1.0 stored its secrets after their record.
+        let is_due =
+            |state: ArchivedState| !unpacked.is_legacy || state.recorded_at < unpacked.settled;
+        let is_due = purpose == UnpackPurpose::Verify && unpacked.state.is_some_and(is_due);
+        let is_named = unpacked.problems.iter().any(|it| it.key.contains("/secrets-"));
+        if self.must_have_keys && is_due && unpacked.secrets.is_none() && !is_named {
             let key = format!("keys/{}/secrets-*", unpacked.log);
             unpacked.problems.push(ObjectFault::Missing.of(&key));
         }
@@ -113,44 +133,126 @@ impl OpenedArchive {
         Ok((unpacked, backup))
     }
 
-    /// Returns the state as of the last signed record, and the changes that it lacks. `has_key`
-    /// says that the operator expects credentials.
+    /// Returns the state as of the last signed record, and the changes that it lacks.
     pub(super) fn read_to_restore(
         &self,
         folder: &Path,
-        purpose: UnpackPurpose,
-        has_key: bool,
+        wishes: RestoreWishes,
     ) -> Result<(Backup, Vec<MissingChange>), Failure> {
-        let (unpacked, mut backup) = self.read(folder, purpose)?;
-        texts(&unpacked.problems).iter().for_each(|it| warn(it));
-        if unpacked.secrets.is_none() {
-            let lost = "the archive has no usable credentials or known values";
-            if !has_key {
-                warn(&format!("{lost}; set them again"));
-            } else if let Some(damage) =
-                unpacked.problems.iter().find(|it| it.key.contains("/secrets-"))
-            {
-                warn(&format!("{lost}; omit the key to restore everything else"));
-                return Err(of_archive(damage.clone().into()));
-            } else {
-                let advice = "check `archive.keys_url`, or omit the key to restore everything else";
-                return Err(of_archive(ArchiveError::Store(format!("{lost}; {advice}"))));
+        let purpose = match wishes.is_recent || wishes.accepts_loss {
+            true => UnpackPurpose::RestoreRecent,
+            false => UnpackPurpose::Restore,
+        };
+        let (unpacked, mut backup) = match self.read(folder, purpose) {
+            Err(damage) if damage.exit() == Exit::Negative && wishes.accepts_loss => {
+                self.read_before(folder, damage)?
             }
-        }
+            Err(damage) if damage.exit() == Exit::Negative => {
+                note(&format!("to restore the last good point, {ACCEPT_LOSS}"));
+                return Err(damage);
+            }
+            read => read?,
+        };
+        texts(&unpacked.problems).iter().for_each(|it| warn(it));
+        check_losses(&unpacked, &backup, wishes)?;
         if backup.report.unsealed() > 0 {
             warn(&format!(
-                "no checkpoint covers the last {} records, so they are not replayed; read them \
+                "no checkpoint covers the last {} records, so they are not restored; read them \
                  with `tollbook audit changes` in a download",
                 backup.report.unsealed()
             ));
         }
-        note("replaying the records that are newer than the state");
-        let secrets = unpacked.secrets.map_or(0, |it| it.size);
-        let later = LaterRecords { log: folder, signed: backup.signed(), secrets };
-        let missing = replay(&mut backup.state, later);
-        let missing = missing.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))?;
+        let missing = add_later_records(folder, &unpacked, &mut backup)?;
         Ok((backup, missing))
     }
+
+    /// Goes back one checkpoint at a time, until the records up to it are intact.
+    fn read_before(&self, folder: &Path, damage: Failure) -> Result<(Unpacked, Backup), Failure> {
+        let mut earlier = self.clone();
+        for _ in 0..CHECKPOINTS_BACK_MAX {
+            let Some(archive) = earlier.archive.before_last_checkpoint().map_err(of_archive)?
+            else {
+                break;
+            };
+            earlier.archive = archive;
+            drop(fs::remove_dir_all(folder));
+            match earlier.read(folder, UnpackPurpose::RestoreRecent) {
+                Ok((unpacked, backup)) => {
+                    warn(&format!(
+                        "{damage}; so all calls and changes after {} (record {}) are lost, and \
+                         cannot be listed",
+                        time(backup.report.last_us),
+                        backup.signed().saturating_sub(1)
+                    ));
+                    return Ok((unpacked, backup));
+                }
+                Err(again) if again.exit() == Exit::Negative => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(damage)
+    }
+}
+
+/// Says what the rows lack. Fails if the operator has not accepted that.
+fn check_losses(
+    unpacked: &Unpacked,
+    backup: &Backup,
+    wishes: RestoreWishes,
+) -> Result<(), Failure> {
+    for key in &unpacked.unrecorded {
+        warn(&unrecorded(key));
+    }
+    let damage = |part: &str| unpacked.problems.iter().find(|it| it.key.contains(part)).cloned();
+    if unpacked.is_behind {
+        let last_good = format!("the last good point is that of {}", time(backup.state.now()));
+        warn(&format!("{last_good}; a restore lacks the later changes, and lists them"));
+        let damage = damage("changes/").or_else(|| damage("state/"));
+        if let Some(damage) = damage.filter(|_| !wishes.accepts_loss) {
+            note(&format!("to restore that point, {ACCEPT_LOSS}"));
+            return Err(of_archive(damage.into()));
+        }
+    }
+    if unpacked.secrets.is_some() {
+        return Ok(());
+    }
+    let lost = "the archive lacks credentials, known values or definitions";
+    if !wishes.has_key || wishes.accepts_loss {
+        warn(&format!("{lost}; set them again"));
+        return Ok(());
+    }
+    let advice = format!("to restore everything else, {ACCEPT_LOSS}, or omit the key");
+    match damage("/secrets-") {
+        Some(damage) => {
+            warn(&format!("{lost}; {advice}"));
+            Err(of_archive(damage.into()))
+        }
+        None => {
+            let message = format!("{lost}; check `archive.keys_url`; {advice}");
+            Err(of_archive(ArchiveError::Store(message)))
+        }
+    }
+}
+
+/// Accounts for the signed records that are newer than the rows, and returns the missing changes.
+pub(super) fn add_later_records(
+    folder: &Path,
+    unpacked: &Unpacked,
+    backup: &mut Backup,
+) -> Result<Vec<MissingChange>, Failure> {
+    note("reading the records that are newer than the rows");
+    let legacy_secrets = unpacked.is_legacy.then(|| unpacked.secrets.map_or(0, |it| it.size));
+    let later = LaterRecords { log: folder, signed: backup.signed(), legacy_secrets };
+    let missing = replay(&mut backup.state, later);
+    missing.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))
+}
+
+pub(super) fn unrecorded(key: &str) -> String {
+    format!(
+        "`{}` is not used, because no signed record names it; it is from an unfinished upload, \
+         unless later records were deleted",
+        key.escape_debug()
+    )
 }
 
 pub(super) fn texts(problems: &[ObjectProblem]) -> Vec<String> {

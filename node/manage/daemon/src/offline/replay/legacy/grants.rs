@@ -1,10 +1,7 @@
 //! Replays the changes of grants. No record has a token, so a new grant is restored only if it
 //! is an SSO grant, and a rotated one gets a token that nobody has.
 
-use serde::Deserialize;
-
 use tollbook_evidence::history::RecordedChange;
-use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::GATEWAY_ACTOR;
 use tollbook_state::command::{
     Command, GrantId, GrantPut, GrantRotate, LockTarget, PartCommand, SenderBinding, SenderCommand,
@@ -15,20 +12,7 @@ use super::{
     ACTOR, ChangeResult, ReplayError, StateReplay, after, grant_id, list_after, server_id,
     time_after,
 };
-
-const DAY_US: u64 = 86_400_000_000;
-
-#[derive(Debug, Deserialize)]
-pub(super) struct ReplayedErasure {
-    grant: String,
-    day: u64,
-}
-
-/// The ID and the hash of a token that is thrown away.
-pub(super) fn unknown_token() -> Result<(GrantId, TokenHash), ReplayError> {
-    let token = Token::generate(TokenClass::Grant).map_err(|_| ReplayError::Refused("a token"))?;
-    Ok((GrantId(token.id()), token.hash()))
-}
+use crate::offline::replay::locks::unknown_token;
 
 fn locked(grant: GrantId) -> ChangeResult {
     ChangeResult::Locked(LockTarget { grant: Some(grant), ..LockTarget::default() })
@@ -40,6 +24,11 @@ impl StateReplay<'_> {
         change: &RecordedChange,
     ) -> Result<ChangeResult, ReplayError> {
         let grant = grant_id(&change.target).ok_or(ReplayError::Refused("a grant"))?;
+        // No command can give a grant requested access, or take it away, without its request.
+        let is_requested = change.action == "grant_put" && change.value("access_until").is_some();
+        if let Some(owner) = change.value("owner").filter(|_| is_requested) {
+            return Ok(ChangeResult::Locked(self.user_target(owner)?));
+        }
         if self.state.grant(&grant).is_none() {
             return self.new_grant_change(grant, change);
         }
@@ -134,38 +123,5 @@ impl StateReplay<'_> {
         let is_bound = binding == self.state.binding(&id).cloned().unwrap_or_default();
         let bind = SenderCommand::Bind { actor: actor(), grant: id, binding };
         (is_bound || old.is_part() || self.run(bind)).then_some(())
-    }
-
-    /// A revoked grant of this user. Commands need one to know a user who is newer than the state.
-    pub(super) fn stand_in(&mut self, owner: &str) -> Result<GrantId, ReplayError> {
-        if let Some(grant) = self.stand_ins.get(owner).filter(|it| self.state.grant(it).is_some()) {
-            return Ok(*grant);
-        }
-        let ((grant, token), actor) = (unknown_token()?, ACTOR.to_owned());
-        let put = Command::GrantPut(GrantPut {
-            actor: actor.clone(),
-            grant,
-            label: format!("{ACTOR}-{}", String::from_utf8_lossy(&grant.0)),
-            owner: Some(owner.to_owned()),
-            server: ServerId::ALL,
-            policy: None,
-            token,
-            not_before: None,
-            expires: None,
-            expected: 0,
-        });
-        let is_made =
-            self.run(put) && self.run(Command::GrantRevoke { actor, grant, expected: None });
-        is_made.then_some(()).ok_or(ReplayError::Refused("a user"))?;
-        self.stand_ins.insert(owner.to_owned(), grant);
-        Ok(grant)
-    }
-
-    /// The archive's keys are usually newer than its records, and then this changes nothing.
-    pub(super) fn erase(&mut self, erasure: &ReplayedErasure) {
-        let day = u32::try_from(erasure.day / DAY_US).ok();
-        if let Some((grant, day)) = grant_id(&erasure.grant).zip(day) {
-            self.run(Command::Erase { actor: ACTOR.to_owned(), grant, day });
-        }
     }
 }

@@ -1,24 +1,62 @@
-//! Decides what each kind of recorded change needs, and replays those of servers, policies and
-//! settings.
+//! Rebuilds the changes that follow a state of version 1.0.0 or 1.1.0, which is up to an hour old.
+//! This is frozen: later versions archive their rows, so a new kind of change needs nothing here.
+//!
+//! Each record becomes the command that wrote it. Records have no secrets, so some changes cannot
+//! be rebuilt. If such a change may have restricted access, its object is disabled or locked.
+
+mod grants;
+mod locks;
+mod teams;
+mod users;
+
+use std::collections::BTreeMap;
 
 use tollbook_audit::actions::{AdminAction, ObjectKind};
-use tollbook_evidence::history::RecordedChange;
+use tollbook_audit::read::RecordKind;
+use tollbook_base::times::read_rfc_3339;
+use tollbook_evidence::history::{History, RecordedChange};
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     CaptureLevel, CaptureSetting, Command, ExportCommand, IssuerCommand, LegalHold, LockTarget,
-    OAuthCommand, PolicyDigest, ShadowCommand, TwoPersonMode, UserId, VaultCommand,
+    Micros, OAuthCommand, PolicyDigest, ShadowCommand, TwoPersonMode, UserId, VaultCommand,
 };
 use tollbook_state::{GATEWAY_ACTOR, State};
 
-use super::{
-    ACTOR, ChangeResult, ReplayError, StateReplay, after, grant_id, list_after, server_id,
-    time_after,
-};
+use super::{ACTOR, ChangeResult, ReplayError, StateReplay, grant_id, server_id};
+
+/// What rebuilding a change needs besides its record.
+#[derive(Default)]
+pub(super) struct LegacyReplay {
+    /// The number of records whose changes the credentials and known values include.
+    secrets: u64,
+    texts: History,
+    /// The former and the new name of each rename, by its time.
+    renames: BTreeMap<u64, Vec<(String, String)>>,
+}
+
+impl LegacyReplay {
+    pub(super) fn new(secrets: u64) -> Self {
+        Self { secrets, ..Self::default() }
+    }
+
+    pub(super) fn look_ahead(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
+        if RecordKind::Text.is_of(record) {
+            self.texts.add(index, record)?;
+        } else if RecordKind::Admin.is_of(record) {
+            let change = RecordedChange::parse(index, record)?;
+            if change.action() == AdminAction::OwnerRename {
+                self.renames.entry(change.t).or_default().push((change.target, change.name));
+            }
+        }
+        Ok(())
+    }
+}
 
 impl StateReplay<'_> {
-    pub(super) fn change(&mut self, change: &RecordedChange) -> Result<ChangeResult, ReplayError> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "those versions had no other kind")]
+    pub(super) fn rebuild(&mut self, change: &RecordedChange) -> Result<ChangeResult, ReplayError> {
         self.rename_first()?;
         let all_calls = || ChangeResult::Locked(LockTarget::default());
         Ok(match change.object {
@@ -36,7 +74,7 @@ impl StateReplay<'_> {
             ObjectKind::Mark => ChangeResult::Done,
             // A restart of processes changes nothing that is stored.
             ObjectKind::Process => ChangeResult::Done,
-            ObjectKind::Credential | ObjectKind::Set if change.index < self.secrets => {
+            ObjectKind::Credential | ObjectKind::Set if change.index < self.legacy.secrets => {
                 ChangeResult::Done
             }
             ObjectKind::Credential => self.credential_change(change),
@@ -83,14 +121,18 @@ impl StateReplay<'_> {
             | ObjectKind::Shadow => {
                 self.run_or(self.setting_command(change), ChangeResult::Missing)
             }
-            ObjectKind::Issuer | ObjectKind::Policy => {
-                self.run_or(self.rule_command(change), all_calls())
-            }
+            // Trusted issuers and policies have a command. A later kind has none.
+            _ => self.run_or(self.rule_command(change), all_calls()),
         })
     }
 
+    /// The text whose digest is the change's field `digest`.
+    fn text_of(&self, change: &RecordedChange) -> Option<String> {
+        Some(self.legacy.texts.text(after(change, "digest")?).ok()?.1.to_owned())
+    }
+
     /// Drops the missing changes of an object that this change has ended or replaced.
-    pub(super) fn forget_missing(&mut self, change: &RecordedChange) {
+    fn forget_missing(&mut self, change: &RecordedChange) {
         self.missing.retain(|(it, _)| {
             (it.change.object, &it.change.target) != (change.object, &change.target)
         });
@@ -115,7 +157,7 @@ impl StateReplay<'_> {
         let locked = ChangeResult::Locked(LockTarget { server: known, ..LockTarget::default() });
         let actor = ACTOR.to_owned();
         if change.action() == AdminAction::ServerRemove {
-            self.missing.retain(|(it, _)| it.change.target != change.target);
+            self.missing.retain(|(it, _)| !it.change.target.ends_with(&change.target));
         }
         match (&*change.action, known) {
             ("server_remove", Some(server)) => {
@@ -215,6 +257,23 @@ impl StateReplay<'_> {
     }
 }
 
+/// A field's value after the change, if it is set.
+fn after<'c>(change: &'c RecordedChange, name: &str) -> Option<&'c str> {
+    let field = change.fields.iter().find(|field| field.name == name)?;
+    Some(field.after.as_str()).filter(|value| !value.is_empty())
+}
+
+fn time_after(change: &RecordedChange, name: &str) -> Option<Micros> {
+    read_rfc_3339(after(change, name)?)
+}
+
+/// The items of a list field. `None` if the record had no room for all of them.
+fn list_after(change: &RecordedChange, name: &str) -> Option<Vec<String>> {
+    let list = after(change, name).unwrap_or_default();
+    let items = list.split(", ").filter(|item| !item.is_empty()).map(str::to_owned);
+    (!list.ends_with('…')).then(|| items.collect())
+}
+
 fn issuer_revision(state: &State, name: &str) -> u64 {
     state.issuer(name).map_or(0, |issuer| issuer.revision)
 }
@@ -232,47 +291,6 @@ fn set_change(change: &RecordedChange) -> ChangeResult {
     }
 }
 
-/// The command that repeats a change, without its arguments.
-pub(super) fn repeating_command(change: &RecordedChange) -> String {
-    let is_new = change.fields.iter().all(|field| field.before.is_empty());
-    let words = match (change.action(), change.object) {
-        (AdminAction::Unknown, _) => {
-            return "restore with the release that wrote the archive".to_owned();
-        }
-        (AdminAction::GrantPut, _) if change.value("parent").is_some() => "grant add-server",
-        (AdminAction::GrantPut, _) if is_new => "grant create",
-        (AdminAction::GrantRotate, _) => "grant rotate",
-        (AdminAction::GrantRevoke, _) => "grant revoke",
-        (_, ObjectKind::Grant) => "grant set",
-        (_, ObjectKind::Endpoint) => "grant add-server",
-        (AdminAction::ServerPut, _) if is_new => "server add",
-        (AdminAction::ServerRemove, _) => "server remove",
-        (AdminAction::ToolsAccept, _) => "server accept",
-        (AdminAction::OAuthConnect, _) => "server connect-oauth",
-        (AdminAction::OAuthDisconnect, _) => "server disconnect-oauth",
-        (_, ObjectKind::Pinning | ObjectKind::Server) => "server set",
-        (_, ObjectKind::Credential) => "credential set",
-        (_, ObjectKind::Role) => "role add",
-        (_, ObjectKind::Check) => "check add",
-        (_, ObjectKind::Guardrails) => "guardrail attach",
-        (_, ObjectKind::Team) => "team add",
-        (_, ObjectKind::TeamObject) => "team move",
-        (AdminAction::ScimToken, _) => "scim token",
-        (_, ObjectKind::Scim | ObjectKind::Suspension) => {
-            return "let the identity provider send it again".to_owned();
-        }
-        (AdminAction::DestinationPut, _) => "destination add",
-        (_, ObjectKind::Lock) => "lock add",
-        (AdminAction::SetAdd, _) => "set add",
-        (AdminAction::SetReset, _) => "set reset",
-        (_, ObjectKind::Set) => "set remove",
-        (AdminAction::OwnerRemove, _) => "user remove",
-        (AdminAction::OwnerAllow, _) => "user allow",
-        _ => "apply",
-    };
-    format!("tollbook {words}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -282,7 +300,7 @@ mod tests {
             r#"{{"t":1,"actor":"ann","action":"{action}","target":"x","name":"","revision":0}}"#
         );
         let change = RecordedChange::parse(0, record.as_bytes()).unwrap();
-        let result = StateReplay::new(&mut State::new(), 1).unwrap().change(&change).unwrap();
+        let result = StateReplay::new(&mut State::new()).unwrap().rebuild(&change).unwrap();
         matches!(result, ChangeResult::Locked(target) if target == LockTarget::default())
     }
 

@@ -10,7 +10,8 @@ use super::{after, server_id};
 use crate::offline::restore::ACTOR;
 
 impl StateReplay<'_> {
-    /// `None` if the record cannot be read. An object that the replay lacks needs no command.
+    /// `None` if the record cannot be read, or restricts an object that the replay lacks. The
+    /// operator creates that object again, without its team and its guardrails.
     pub(super) fn team_commands(&self, change: &RecordedChange) -> Option<Vec<TeamCommand>> {
         let (actor, name) = (ACTOR.to_owned(), change.target.clone());
         let command = match &*change.action {
@@ -22,8 +23,13 @@ impl StateReplay<'_> {
             "team_move" => {
                 let object = object_of(&change.target)?;
                 let to = after(change, "team").map(str::to_owned);
-                let exists = self.state.object_name(&object).is_some();
-                exists.then(|| TeamCommand::Move { actor, objects: vec![object], to })
+                if self.state.object_name(&object).is_none() {
+                    // The credentials are newer than the record, so this one was removed since.
+                    let is_gone = matches!(object, TeamObject::Credential(_))
+                        && change.index < self.legacy.secrets;
+                    return (is_gone || to.is_none()).then(Vec::new);
+                }
+                Some(TeamCommand::Move { actor, objects: vec![object], to })
             }
             // The replayed move has done this.
             "team_marks" => None,
@@ -40,7 +46,7 @@ impl StateReplay<'_> {
             Some((_, id)) => GuardrailScope::Server(server_id(id)?),
         };
         if matches!(&scope, GuardrailScope::Server(id) if self.state.server(id).is_none()) {
-            return Some(Vec::new());
+            return after(change, "policies").is_none().then(Vec::new);
         }
         let mut attached = self.state.guardrails();
         let old = attached.iter().filter(|(_, scopes)| scopes.contains(&scope));

@@ -6,13 +6,13 @@ use tollbook_state::command::{
     ScimProfile, ToolCommand, VaultCommand,
 };
 
-use super::grants::unknown_token;
 use super::{ACTOR, ChangeResult, ReplayError, StateReplay, after};
+use crate::offline::replay::locks::unknown_token;
 
 impl StateReplay<'_> {
     /// Applies the renames of this entry. Their records follow those of the grants that they move.
     pub(super) fn rename_first(&mut self) -> Result<(), ReplayError> {
-        let of_entry = self.renames.get_mut(&self.t.0).map(std::mem::take);
+        let of_entry = self.legacy.renames.get_mut(&self.t.0).map(std::mem::take);
         for (from, to) in of_entry.into_iter().flatten() {
             self.flush_usage()?;
             self.rename_new_owners(&from, &to);
@@ -48,7 +48,7 @@ impl StateReplay<'_> {
     /// A role may have got a new token or fewer rights, so the former one is removed.
     pub(super) fn role_change(&mut self, change: &RecordedChange) -> ChangeResult {
         let user = change.target.clone();
-        if self.renames.contains_key(&change.t) && self.is_renamed_role(change) {
+        if self.legacy.renames.contains_key(&change.t) && self.is_renamed_role(change) {
             return ChangeResult::Done;
         }
         self.forget_missing(change);
