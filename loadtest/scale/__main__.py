@@ -12,6 +12,7 @@ from pathlib import Path
 
 import administration
 import population
+import recovery
 import streams
 from gateway import start_gateways
 from tollbook_kit import Failure
@@ -41,6 +42,8 @@ def parse_arguments() -> argparse.Namespace:
     mode = add_mode("population", population.__doc__, users=100_000, team_size=500)
     mode.add_argument("--sizes", type=int, nargs="*", default=[1000, 10_000, 50_000], help="default: %(default)s")
     mode.add_argument("--seconds", type=float, default=math.inf, help="stop adding users after this time, and measure")
+    mode = add_mode("recovery", recovery.__doc__, users=50_000, team_size=500)
+    mode.add_argument("--points", type=int, default=2850, help="the length of the chain; default: %(default)s")
     options = parser.parse_args()
     if options.users < USERS_MIN:
         parser.error(f"`--users` must be at least {USERS_MIN}")
@@ -63,6 +66,10 @@ async def measure(stack: ExitStack, options: argparse.Namespace) -> None:
             slots = options.users * 5 // 4 + 1000
             [gateway] = start_gateways(stack, binary, work, 1, f"[limits]\ncalls = {slots}\nconnections = {slots}")
             await streams.measure(stack, gateway, options.users, options.teams, options.seconds)
+        case "recovery":
+            (work / "archive").mkdir()
+            [gateway] = start_gateways(stack, binary, work, 1, f'[archive]\nurl = "file://{work.absolute()}/archive"')
+            await recovery.measure(stack, gateway, work, options.users, options.teams, options.points)
         case "population":
             sizes = sorted({options.users, *(size for size in options.sizes if 0 < size < options.users)})
             [gateway] = start_gateways(stack, binary, work, 1)
