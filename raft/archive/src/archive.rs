@@ -6,7 +6,7 @@ use std::time::Duration;
 use tollbook_audit::next_frame;
 
 use crate::compression;
-use crate::error::{ArchiveError, ObjectFault, ObjectProblem};
+use crate::error::{ArchiveError, ObjectFault, ObjectProblem, note_problem};
 use crate::layout::{self, ArchivedFile, COMPRESSED, EDGE, FILE_BYTES_MAX, FileKind, INDEX, NOTE};
 use crate::layout::{OBJECT_BYTES_MAX, PART_BYTES_MAX, RECORDS};
 use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
@@ -92,6 +92,30 @@ impl Archive {
             [] => Err(ArchiveError::NoLog(log_id.map(str::to_owned))),
             _ => Err(ArchiveError::SeveralLogs(logs)),
         }
+    }
+
+    /// The other logs in the store that claim to continue this one, as a restored cluster's does.
+    pub fn successors(&self) -> Result<Vec<String>, ArchiveError> {
+        let mut successors = Vec::new();
+        for log in self.store.folders(&format!("{RECORDS}/"))? {
+            if log != self.log {
+                let other = Self::new(Arc::clone(&self.store), &log, Duration::ZERO);
+                let prior = note_problem(other.prior_log(), &mut Vec::new())?.flatten();
+                successors.extend((prior.as_ref() == Some(&self.log)).then_some(log));
+            }
+        }
+        Ok(successors)
+    }
+
+    /// The log that the first record names, as keys spell it.
+    fn prior_log(&self) -> Result<Option<String>, ArchiveError> {
+        let Some(first) = self.parts(ArchivedFile::Segment(0))?.into_iter().next() else {
+            return Ok(None);
+        };
+        let bytes = self.read_part(&first)?;
+        let text = String::from_utf8_lossy(&bytes);
+        let note = text.split_once(r#""prior":""#).and_then(|(_, note)| note.split_once(r"\n"));
+        Ok(note.map(|(log_id, _)| layout::log_folder(log_id)))
     }
 
     /// The log ID, as keys spell it.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use tollbook_audit::dir::{TileWriter, TreeEdge};
 use tollbook_audit::layout as local;
+use tollbook_audit::note::Note;
 use tollbook_audit::payload::{EXPIRED_FILE, format_expired};
 use tollbook_audit::tree::Tree;
 use tollbook_state::codec;
@@ -313,8 +314,9 @@ impl Unpacking<'_> {
         let wanted = if self.purpose == UnpackPurpose::Verify { usize::MAX } else { 1 };
         let notes: Vec<_> = notes.rev().take(wanted).collect();
         let newest = notes.first().map(|(size, _)| *size);
-        for ((size, _), note) in fetch_each(&notes, FETCHED_AT_ONCE, |(_, note)| read(note)) {
+        for ((size, object), note) in fetch_each(&notes, FETCHED_AT_ONCE, |(_, note)| read(note)) {
             let note = note?.bytes;
+            Note::parse(&note).map_err(|_| ObjectFault::Changed.of(&object.key))?;
             write(&self.log.join(local::CHECKPOINTS).join(local::note_name(*size)), &note)?;
             if Some(*size) == newest {
                 write(&self.log.join(local::CHECKPOINT), &note)?;

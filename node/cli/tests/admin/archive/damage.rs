@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_archive::ObjectFault;
 use tollbook_audit::hex;
-use tollbook_kit::{assert_has, stdout};
+use tollbook_kit::{assert_has, eventually, stdout};
 
 use super::{Archiving, expanded, is_part};
 
@@ -119,4 +119,38 @@ fn damaged_last_records_are_cut_off_only_with_the_loss_accepted() {
     let (code, shown) = it.try_restore(&format!("--accept-loss {}", it.seal_key()));
     assert_eq!(code, 0, "{shown}");
     assert_has(&shown, "are lost, and cannot be listed");
+}
+
+#[test]
+fn without_its_checkpoint_a_revocation_still_locks_and_a_damaged_checkpoint_is_named() {
+    let (it, [_, _, last]) = lost();
+    let size_of = |file: &Path| name_of(file)[..20].parse::<u64>().unwrap();
+    let mut notes = it.files("records");
+    notes.retain(|file| name_of(file).ends_with(".note`") && size_of(file) >= size_of(&last));
+    let newest = notes.last().unwrap();
+    fs::write(newest, &fs::read(newest).unwrap()[..100]).unwrap();
+    let (code, shown) = it.try_restore("--recent");
+    assert_eq!(code, 3, "{shown}");
+    assert_has(&shown, &name_of(newest));
+
+    notes.iter().for_each(|note| fs::remove_file(note).unwrap());
+    let (node, shown) = it.restore_with("--recent");
+    assert_eq!(shown["missing_changes"][0]["action"], "grant_revoke");
+    assert_eq!(node.json(&["lock", "list"]).as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn the_trust_file_of_a_log_that_was_continued_restores_only_with_its_id() {
+    let (it, _) = lost();
+    let old = it.files("records")[0].ancestors().nth(2).unwrap().file_name().unwrap().to_owned();
+    let trust = format!("--trust {}", it.fixture.nodes[0].dir.join("trust.policy").display());
+    let (mut node, _) = it.restore();
+    node.kill();
+    let settings = format!("[archive]\nurl = \"file://{}\"", it.folder.path().display());
+    let file = node.dir.join("tollbook.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + &settings).unwrap();
+    node.restart();
+    let shown = eventually(|| Some(it.try_restore(&trust)).filter(|(code, _)| *code == 4)).1;
+    assert_has(&shown, "which a restored cluster has continued");
+    assert_eq!(it.try_restore(&format!("{trust} --log-id {}", old.display())).0, 0);
 }

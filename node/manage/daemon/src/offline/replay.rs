@@ -1,7 +1,8 @@
-//! Accounts for the signed records that are newer than an archive's rows, before they are restored.
+//! Accounts for the records that are newer than an archive's rows, before they are restored.
 //!
 //! Calls charge their quotas, labels and marks, erasures and quarantines take effect, and each
 //! administrative change is listed and gets a lock. The state machine applies all that in memory.
+//! Records that no checkpoint covers may be forged, so they can only restrict.
 
 mod erasures;
 mod legacy;
@@ -28,7 +29,7 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, EntryMeta, Payload, State, codec};
 
 use self::legacy::LegacyReplay;
-use self::usage::PendingUsage;
+use self::usage::{PendingUsage, ReplayedIntent};
 use super::restore::ACTOR;
 
 /// Why the records could not be replayed.
@@ -68,7 +69,7 @@ pub struct LaterRecords<'a> {
     pub legacy_secrets: Option<u64>,
 }
 
-/// Applies the signed records after `state` to it, and returns the changes that it still lacks.
+/// Applies the records after `state` to it, and returns the changes that it still lacks.
 pub fn replay(
     state: &mut State,
     later: LaterRecords<'_>,
@@ -86,6 +87,12 @@ pub fn replay(
         let replayed = replay.record(index, record);
         replay.lock_if_refused(index, replayed)
     })?;
+    // Readable unsigned records are left by an interrupted upload, or by a deleted checkpoint.
+    for (index, record) in Records::open(later.log, first.max(later.signed))?.map_while(Result::ok)
+    {
+        let replayed = replay.unsigned_record(index, &record);
+        replay.lock_if_refused(index, replayed)?;
+    }
     let flushed = replay.flush_usage();
     replay.lock_if_refused(later.signed, flushed)?;
     replay.finish()
@@ -169,6 +176,18 @@ impl<'a> StateReplay<'a> {
         } else {
             Ok(())
         }
+    }
+
+    /// It refunds and erases nothing, and its time does not count, since that could end a lock.
+    fn unsigned_record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
+        if RecordKind::Intent.is_of(record) {
+            self.intent(parse::<ReplayedIntent>(index, record)?.at(self.t))?;
+        } else if RecordKind::Admin.is_of(record) {
+            let change = RecordedChange::parse(index, record)?;
+            let result = self.list(&change)?;
+            self.note(change, result);
+        }
+        Ok(())
     }
 
     fn note(&mut self, change: RecordedChange, result: ChangeResult) {

@@ -20,7 +20,7 @@ use self::source::{
 };
 use self::work_folder::{ResumableFolder, temporary_folder};
 use super::backup::{NewClusterArgs, create_cluster, origin, payload_rows, restore_temporarily};
-use super::{Exit, Failure, Output, note, out};
+use super::{Exit, Failure, Output, note, out, warn};
 
 /// From this many segments on, a restore of the whole log takes minutes.
 const MANY_SEGMENTS: usize = 100;
@@ -154,6 +154,7 @@ fn restore(
 }
 
 fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
+    archive.outdated()?.inspect(|outdated| warn(outdated));
     let folder = temporary_folder()?;
     let files = folder.path().join("unpacked");
     let (unpacked, mut backup) = archive.read(&files, UnpackPurpose::Verify)?;

@@ -363,7 +363,7 @@ pub(super) fn create_cluster(
             undefined.join(", ")
         ));
     }
-    advise(&made, grants, &time(backup.state.now()));
+    advise(&made, grants, opens.is_some(), &time(backup.state.now()));
     for (done, step) in made.next_steps.iter().enumerate() {
         note(&format!("next step {}: {step}", done + 1));
     }
@@ -437,40 +437,42 @@ fn apply_settings(config: &mut Config, file: Option<&Path>) -> Result<(), Failur
 }
 
 /// Prints the warnings that the operator must review before starting the restored node.
-fn advise(made: &RestoredNode, grants: Grants, taken: &str) {
+fn advise(made: &RestoredNode, grants: Grants, has_key: bool, taken: &str) {
+    let cause = match has_key {
+        true => "because the archive lacks them or their key",
+        false => "which needs `--seal-key` or `--recovery-key`",
+    };
     for line in &made.not_checked {
         warn(&format!("not checked: {line}"));
     }
     if !made.lost_credentials.is_empty() {
         warn(&format!(
-            "these credentials were not restored, which needs their values, and `--seal-key` or \
-             `--recovery-key`; set them again: {}",
+            "these credentials were not restored, {cause}; set them again: {}",
             made.lost_credentials.join(", ")
         ));
     }
     if made.lost_day_keys > 0 {
         warn(&format!(
-            "day keys were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
-             without one, the old audit log's payloads cannot be read, and `audit disclose` \
-             cannot open its commitments",
+            "day keys were not restored ({}), {cause}; without them, the old audit log's \
+             payloads cannot be read, and `audit disclose` cannot open its commitments",
             made.lost_day_keys
         ));
     }
     if made.lost_known_values > 0 {
         warn(&format!(
-            "known values were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
-             policies treat them as unknown until they are added again",
+            "known values were not restored ({}), {cause}; policies treat them as unknown until \
+             they are added again",
             made.lost_known_values
         ));
     }
     if made.lost_marks > 0 {
         warn(&format!(
-            "marks were not restored ({}), which needs `--seal-key` or `--recovery-key`; \
-             rules with \
-             `marked` do not see the calls from before the restore",
+            "marks were not restored ({}), {cause}; rules with `marked` do not see the calls \
+             from before the restore",
             made.lost_marks
         ));
     }
+    warn("the new cluster has a trust file of its own; replace your copy, and your auditors'");
     if made.credentials > 0 || made.known_values > 0 {
         warn(
             "the new cluster has a recovery key of its own; save it with `tollbook seal \

@@ -90,24 +90,37 @@ pub(super) fn repeating_command(change: &RecordedChange) -> String {
         (AdminAction::OAuthConnect, _) => "server connect-oauth",
         (AdminAction::OAuthDisconnect, _) => "server disconnect-oauth",
         (_, ObjectKind::Pinning | ObjectKind::Server) => "server set",
-        (_, ObjectKind::Credential) => "credential set",
-        (_, ObjectKind::Role) => "role add",
-        (_, ObjectKind::Check) => "check add",
-        (_, ObjectKind::Guardrails) => "guardrail attach",
-        (_, ObjectKind::Team) => "team add",
+        (AdminAction::CredentialSet, _) => "credential set",
+        (AdminAction::CredentialRemove, _) => "credential remove",
+        (AdminAction::RolePut, _) => "role add",
+        (AdminAction::RoleRemove, _) => "role remove",
+        (AdminAction::CheckPut, _) => "check add",
+        (AdminAction::CheckRemove, _) => "check remove",
+        (AdminAction::TeamPut, _) => "team add",
+        (AdminAction::TeamRemove, _) => "team remove",
         (_, ObjectKind::TeamObject) => "team move",
+        (_, ObjectKind::Guardrails) => {
+            return "tollbook guardrail attach, or tollbook guardrail detach".to_owned();
+        }
         (AdminAction::ScimToken, _) => "scim token",
+        (AdminAction::ScimUserForget, _) => "scim forget",
+        (AdminAction::ScimSet | AdminAction::ScimMap, _) => "scim",
         (_, ObjectKind::Scim | ObjectKind::Suspension) => {
             return "let the identity provider send it again".to_owned();
         }
         (AdminAction::DestinationPut, _) => "destination add",
-        (_, ObjectKind::Lock) => "lock add",
+        (AdminAction::DestinationRemove, _) => "destination remove",
+        (AdminAction::LockAdd, _) => "lock add",
+        (AdminAction::LockRemove, _) => "lock remove",
+        (AdminAction::PolicyPut, _) => "policy apply",
+        (AdminAction::PolicyRemove, _) => "policy remove",
+        (AdminAction::UserErase, _) => "audit erase --user",
         (AdminAction::SetAdd, _) => "set add",
         (AdminAction::SetReset, _) => "set reset",
         (_, ObjectKind::Set) => "set remove",
         (AdminAction::OwnerRemove, _) => "user remove",
         (AdminAction::OwnerAllow, _) => "user allow",
-        _ => "apply",
+        _ => return "the command that made it, or tollbook apply".to_owned(),
     };
     format!("tollbook {words}")
 }

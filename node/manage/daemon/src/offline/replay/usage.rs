@@ -38,6 +38,12 @@ pub(super) struct ReplayedIntent {
     marks: Vec<(String, u64)>,
 }
 
+impl ReplayedIntent {
+    pub(super) fn at(self, time: Micros) -> Self {
+        Self { t: time.0, ..self }
+    }
+}
+
 #[derive(Debug, Deserialize)]
 struct ReplayedPolicy {
     name: String,

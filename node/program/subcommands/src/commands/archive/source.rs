@@ -26,7 +26,7 @@ use crate::commands::{Exit, Failure, note, warn};
 /// A restore reads only the records after a point, so older damage does not matter. An idle cluster
 /// has a checkpoint every hour, and a point every day.
 const CHECKPOINTS_BACK_MAX: usize = 32;
-const ACCEPT_LOSS: &str = "repeat the command with --accept-loss";
+const ACCEPT_LOSS: &str = "run `tollbook archive restore` with --accept-loss";
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct ArchiveSourceArgs {
@@ -53,6 +53,8 @@ pub(super) struct OpenedArchive {
     pub(super) keys: Option<Arc<dyn ObjectStore>>,
     /// Whether the settings say that there are keys.
     must_have_keys: bool,
+    /// Whether the operator has chosen the log by its ID.
+    is_chosen: bool,
     trust: Option<PathBuf>,
 }
 
@@ -87,6 +89,7 @@ impl ArchiveSourceArgs {
             archive: archive.map_err(of_archive)?,
             keys: stores.erasable,
             must_have_keys: is_own_folder || config.archive.keys_url.is_some(),
+            is_chosen: self.log_id.is_some(),
             trust,
         })
     }
@@ -102,6 +105,22 @@ fn log_of_trust_file(file: &Path) -> Option<String> {
 }
 
 impl OpenedArchive {
+    /// Says so if a later cluster has continued this log, unless the operator has chosen it.
+    pub(super) fn outdated(&self) -> Result<Option<String>, Failure> {
+        if self.is_chosen {
+            return Ok(None);
+        }
+        let successors = self.archive.successors().map_err(of_archive)?;
+        Ok((!successors.is_empty()).then(|| {
+            format!(
+                "the trust file is that of the audit log {}, which a restored cluster has \
+                 continued as {}; use that cluster's trust file, or choose a log with `--log-id`",
+                self.archive.log(),
+                successors.join(", ")
+            )
+        }))
+    }
+
     /// Unpacks the archive into an empty folder, and verifies it.
     pub(super) fn read(
         &self,
@@ -133,12 +152,15 @@ impl OpenedArchive {
         Ok((unpacked, backup))
     }
 
-    /// Returns the state as of the last signed record, and the changes that it lacks.
+    /// Returns the state as of the last record, and the changes that it lacks.
     pub(super) fn read_to_restore(
         &self,
         folder: &Path,
         wishes: RestoreWishes,
     ) -> Result<(Backup, Vec<MissingChange>), Failure> {
+        if let Some(outdated) = self.outdated()? {
+            return Err(of_archive(ArchiveError::Store(outdated)));
+        }
         let purpose = match wishes.is_recent || wishes.accepts_loss {
             true => UnpackPurpose::RestoreRecent,
             false => UnpackPurpose::Restore,
@@ -157,8 +179,8 @@ impl OpenedArchive {
         check_losses(&unpacked, &backup, wishes)?;
         if backup.report.unsealed() > 0 {
             warn(&format!(
-                "no checkpoint covers the last {} records, so they are not restored; read them \
-                 with `tollbook audit changes` in a download",
+                "no checkpoint covers the last {} records, so their calls are only counted, and \
+                 their changes only listed",
                 backup.report.unsealed()
             ));
         }
@@ -207,6 +229,9 @@ fn check_losses(
     if unpacked.is_behind {
         let last_good = format!("the last good point is that of {}", time(backup.state.now()));
         warn(&format!("{last_good}; a restore lacks the later changes, and lists them"));
+        if unpacked.secrets.is_none() {
+            warn("later points have replaced some of its shards, so it also lacks their rows");
+        }
         let damage = damage("changes/").or_else(|| damage("state/"));
         if let Some(damage) = damage.filter(|_| !wishes.accepts_loss) {
             note(&format!("to restore that point, {ACCEPT_LOSS}"));
@@ -216,7 +241,7 @@ fn check_losses(
     if unpacked.secrets.is_some() {
         return Ok(());
     }
-    let lost = "the archive lacks credentials, known values or definitions";
+    let lost = "the archive lacks credentials, known values, definitions or users' profiles";
     if !wishes.has_key || wishes.accepts_loss {
         warn(&format!("{lost}; set them again"));
         return Ok(());
