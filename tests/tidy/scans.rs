@@ -24,6 +24,7 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
     (
         "Monitoring and other tasks, on a copy",
         &[
+            ("archive/src/upload/day_keys.rs", 1),
             ("export/src/notifications.rs", 1),
             ("gate/src/system_limits.rs", 1),
             ("gate/src/tool_poll.rs", 1),

@@ -114,7 +114,8 @@ impl Archive {
         };
         let bytes = self.read_part(&first)?;
         let text = String::from_utf8_lossy(&bytes);
-        let note = text.split_once(r#""prior":""#).and_then(|(_, note)| note.split_once(r"\n"));
+        // The log ID is the first line of that note, and has no character that needs an escape.
+        let note = text.split_once(r#""prior":""#).and_then(|(_, note)| note.split_once('\\'));
         Ok(note.map(|(log_id, _)| layout::log_folder(log_id)))
     }
 

@@ -3,6 +3,7 @@
 //! that node was interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
 use std::io;
 
 use sha2::{Digest as _, Sha256};
@@ -69,9 +70,31 @@ pub struct DayKeyWriter {
     day: u32,
     grants: BTreeSet<GrantId>,
     names: BTreeSet<String>,
+    /// The [`Self::fingerprint`] of the last comparison's keys, and of the objects that it wanted.
+    compared: Option<u64>,
+    hasher: RandomState,
 }
 
 impl DayKeyWriter {
+    /// No changes, if the state and the listing are as the last comparison wanted them. That takes
+    /// a small part of the time of [`Self::changes`], which reads the state from disk.
+    #[must_use]
+    pub fn unchanged(&self, keys: &KeyStore, state: &State) -> Option<DayKeyChanges> {
+        let names = BTreeSet::from_iter(keys.named(DAY).map(|(_, it)| it.name().to_owned()));
+        (self.compared == Some(self.fingerprint(state, &names))).then(|| DayKeyChanges {
+            size: state.head().map_or(0, Head::size),
+            names,
+            new_objects: Vec::new(),
+        })
+    }
+
+    fn fingerprint(&self, state: &State, names: &BTreeSet<String>) -> u64 {
+        let mut hasher = self.hasher.build_hasher();
+        state.sealed_days().for_each(|(grant, day)| (grant.0, day).hash(&mut hasher));
+        names.hash(&mut hasher);
+        hasher.finish()
+    }
+
     /// Compares the listing with the state. It makes no request.
     pub fn changes(&mut self, keys: &KeyStore, state: &dyn StateRows) -> io::Result<DayKeyChanges> {
         // The index must come from the same view as the keys, or an erasure could fall between.
@@ -111,6 +134,7 @@ impl DayKeyWriter {
                 new_objects.push((name, rows.collect::<io::Result<_>>()?));
             }
         }
+        self.compared = Some(self.fingerprint(&index, &names));
         Ok(DayKeyChanges { size: index.head().map_or(0, Head::size), names, new_objects })
     }
 

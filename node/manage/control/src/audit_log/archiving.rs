@@ -181,10 +181,15 @@ impl UploadRound {
     ) -> Result<KeyStore, ArchiveError> {
         let identity = Arc::clone(&self.node()?.identity);
         let keys = KeyStore::list(Arc::clone(erasable), &identity.config.cluster.origin)?;
+        let state = self.node()?.gateway.replica.copy();
         let stored = self.node()?.gateway.replica.stored().clone();
-        let changes = stored.with_image(|image| {
-            writer.changes(&keys, &|after: &[u8], bytes| image.rows(after, bytes))
-        });
+        let changes = match writer.unchanged(&keys, &state) {
+            Some(none) => Ok(none),
+            None => stored.with_image(|image| {
+                writer.changes(&keys, &|after: &[u8], bytes| image.rows(after, bytes))
+            }),
+        };
+        drop(state);
         let unread = |error| ArchiveError::Store(format!("cannot read this node's state: {error}"));
         changes.map_err(unread)?.store(&keys)?;
         keys.mark_expired(expired_before(identity.dir.root()))?;
