@@ -122,7 +122,7 @@ async def restore(stack: ExitStack, organisation: Organisation, work: Path) -> N
     await gateway.api("DELETE locks/00000000")
     await gateway.call(next(caller for caller in organisation.callers.values() if not caller.is_sso))
     seconds = time.monotonic() - began
-    print(f"the restore of {shown['grants']:,} grants took {restored:.0f} s, and a call was served after {seconds:.0f} s")
+    print(f"the restore of {shown['grants']:,} grants took {restored:.0f} s; a call was served after {seconds:.0f} s")
     if shown["not_restored"] or shown["missing_changes"] or seconds > SERVING_WITHIN_SECONDS:
         raise Failure(f"the restore must be whole, and serve within {SERVING_WITHIN_SECONDS} s: {shown}")
 
