@@ -24,7 +24,11 @@ CLIENTS = 8
 SECONDS = 60
 LOCK_SECONDS_MAX = 1
 SMALL_BYTES, LARGE_BYTES = 16_000, 4_000_000
-POLICY, SCHEMA, SHAPES = (json.loads((HERE / f"{name}.json").read_text()) for name in ("policy", "schema", "shapes"))
+# The gateway runs the prefilters of such a result without changing threads.
+PREFILTERED_BYTES = 64_000
+POLICY, SCHEMA, SHAPES, NEAR_MATCHES = (
+    json.loads((HERE / f"{name}.json").read_text()) for name in ("policy", "schema", "shapes", "near-matches")
+)
 META = {
     "io.modelcontextprotocol/protocolVersion": "2026-07-28",
     "io.modelcontextprotocol/clientCapabilities": {},
@@ -93,6 +97,9 @@ def flood(node: Node, grant: Any, calls: list[tuple[str, bytes]], done: threadin
 def worst_calls(size: int) -> list[tuple[str, bytes]]:
     """Also prepares the server's results."""
     inputs = {tool: {"v": texts(shape, size)} for tool, shape in SHAPES.items()}
+    if size == PREFILTERED_BYTES:
+        near = [unit * (size // len(NEAR_MATCHES) // (len(encode(unit)) - 2)) for unit in NEAR_MATCHES]
+        inputs |= {tool: {"v": near} for tool in SHAPES if tool.startswith("find_")}
     Upstream.results = {
         tool: encode({"jsonrpc": "2.0", "id": 1, "result": {"content": [], "structuredContent": value}})
         for tool, value in inputs.items()
@@ -149,7 +156,7 @@ def main(binary: str, work: Path) -> None:
         agents = [first.create_grant(f"agent{at}", "work", "worst", "--user", f"agent{at}") for at in range(CLIENTS)]
         other = first.create_grant("other", "work", "all", "--user", "other")
         first.create_grant("idle", "work", "all", "--user", "idle")
-        for size in (SMALL_BYTES, LARGE_BYTES):
+        for size in (SMALL_BYTES, PREFILTERED_BYTES, LARGE_BYTES):
             measure(nodes, agents, other, size)
 
 

@@ -10,6 +10,7 @@ use std::error::Error;
 use std::fs;
 use std::hint::black_box;
 use std::path::Path;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,16 +18,19 @@ use serde_json::json;
 
 use tollbook_bench::measure::thread_ns;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Pin, Policy, Schema, Verdict};
+use tollbook_policy::{Pin, Policy, ResultReader, Schema, Verdict};
 
 const SMALL_BYTES: usize = 16_000;
 const LARGE_BYTES: usize = 4_000_000;
+/// The gateway tries to filter results of up to 64 KiB in place, within this time.
+const INLINE_SIZES: [usize; 6] = [2_000, 4_000, 8_000, 16_000, 32_000, 65_000];
+const INLINE_LIMIT: Duration = Duration::from_millis(2);
 const ROUNDS: usize = 600;
 const BAR_CHARS: u32 = 30;
 
 /// A text of `start`, `open` repeated `depth` times, `unit` as often as fits, and `close` repeated
 /// `depth` times. An input has `pieces` such texts in every 16 KB.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct InputShape {
     start: String,
     open: String,
@@ -41,6 +45,10 @@ struct InputShape {
 }
 
 impl InputShape {
+    fn repeating(unit: String) -> Self {
+        Self { unit, pieces: 512, ..Self::default() }
+    }
+
     fn texts(&self, bytes: usize, count: usize) -> Vec<String> {
         let head = format!("{}{}", self.start, self.open.repeat(self.depth));
         let tail = self.close.repeat(self.depth);
@@ -123,9 +131,7 @@ impl MeasuredRules {
             (0..runs).map(time).min().unwrap_or_default() / bytes as u64
         };
         if tool.starts_with("find_") {
-            let result =
-                json!({"id": 1, "result": {"structuredContent": {"v": texts}}}).to_string();
-            let inspection = self.policy.inspection(Some(tool));
+            let (result, inspection) = (result_of(texts), self.policy.inspection(Some(tool)));
             return least(&|| drop(black_box(inspection.examine(result.as_bytes()))));
         }
         let Ok(arguments) = parse(json!({"v": texts}).to_string(), &ProfileLimits::CALL) else {
@@ -137,6 +143,35 @@ impl MeasuredRules {
                 black_box(self.policy.explain_call(cause, tool, arguments, pin));
             }
         })
+    }
+
+    /// The most microseconds that a filter keeps its thread for, with any of the shapes at any size
+    /// that a gateway tries there. The shapes of the other rules are near matches for this one.
+    fn longest_inline_us<'s>(
+        &self,
+        tool: &str,
+        shapes: impl Iterator<Item = &'s InputShape>,
+    ) -> u64 {
+        let (inspection, mut reader) =
+            (self.policy.inspection(Some(tool)), ResultReader::default());
+        let mut longest = 0;
+        for (shape, bytes) in shapes.flat_map(|shape| INLINE_SIZES.map(|bytes| (shape, bytes))) {
+            for count in [1, shape.pieces] {
+                let result = result_of(&shape.texts(bytes, count));
+                reader.read(result.as_bytes());
+                let time = |_| {
+                    let start = thread_ns();
+                    black_box(inspection.examine_within(
+                        result.as_bytes(),
+                        &mut reader,
+                        INLINE_LIMIT,
+                    ));
+                    thread_ns() - start
+                };
+                longest = longest.max((0..3).map(time).min().unwrap_or_default());
+            }
+        }
+        longest / 1000
     }
 
     /// What the gateway assumes, to choose the thread that does the work.
@@ -159,6 +194,10 @@ impl MeasuredRules {
             }
         }
     }
+}
+
+fn result_of(texts: &[String]) -> String {
+    json!({"id": 1, "result": {"structuredContent": {"v": texts}}}).to_string()
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Box<dyn Error>> {
@@ -186,6 +225,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         let large = rules.cost(tool, shape, LARGE_BYTES, 1).max(in_one_text);
         let bar = "#".repeat((2 * (small + 1).ilog2()).min(BAR_CHARS) as usize);
         println!("{tool:20}{:>10}{large:>10}{small:>10}  {bar}", rules.estimate(tool));
+    }
+    println!("\nthe longest work without a change of thread, in µs; the limit is {INLINE_LIMIT:?}");
+    let near_matches: Vec<String> = read(&folder.join("near-matches.json"))?;
+    let near_matches = Vec::from_iter(near_matches.into_iter().map(InputShape::repeating));
+    for tool in shapes.keys().filter(|tool| tool.starts_with("find_")) {
+        let longest = rules.longest_inline_us(tool, shapes.values().chain(&near_matches));
+        println!("{tool:20}{longest:>10}  {}", "#".repeat(usize::try_from(longest / 100)?));
     }
     if searches {
         let lines =

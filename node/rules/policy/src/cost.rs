@@ -2,9 +2,15 @@
 //!
 //! The figures are nanoseconds for each byte of the worst input that `bench`'s `worst_inputs` has
 //! found for an operator, rounded. A busy machine can take twice as long.
+//!
+//! A detector is that slow only at its candidates. If the worst case is too long, its prefilter
+//! counts them, which gives a much lower estimate for ordinary text.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::detect::Detector;
+use crate::json::{Json, Value};
 use crate::model::{Condition, Find, Predicate, ResultRule};
 use crate::parsed::ParsedLanguage;
 
@@ -17,6 +23,12 @@ const SCHEMA: u64 = 300;
 const SLOW_PATTERN: u64 = 10_000;
 const SQL: u64 = 5_000;
 const SHELL: u64 = 5_000;
+/// Running one detector's prefilter.
+const PREFILTER: u64 = 15;
+/// What matching and redacting add for all of a message, if it has any candidate.
+const REWRITE: u64 = 20;
+/// For each value or key of a message, and not for each byte: selecting it, and starting one search.
+const NODE: u64 = 60;
 
 /// Nanoseconds for each byte.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,12 +51,72 @@ impl PlanCost {
     }
 
     pub(crate) fn of_call(self, bytes: usize) -> Duration {
-        Duration::from_nanos(self.arguments.saturating_mul(bytes as u64))
+        nanos(self.arguments, bytes)
     }
 
     pub(crate) fn of_result(self, bytes: usize) -> Duration {
-        Duration::from_nanos(self.result.saturating_mul(bytes as u64))
+        nanos(self.result, bytes)
     }
+}
+
+/// Like [`PlanCost::of_call`], but detectors count only with their candidates. They are counted
+/// only if that takes no longer than `limit`.
+pub(crate) fn of_scanned_call<'p>(
+    worst: Duration,
+    conditions: impl Iterator<Item = &'p Condition>,
+    arguments: Value<'_>,
+    limit: Duration,
+) -> Duration {
+    let bytes = arguments.span().len();
+    let detectors = Vec::from_iter(conditions.filter_map(|it| detector_of(&it.test)));
+    let all = detectors.len() * bytes;
+    let least = worst.saturating_sub(nanos(DETECTOR, all)) + nanos(2 * PREFILTER + REWRITE, all);
+    if least > limit {
+        return worst;
+    }
+    let texts = detectors.iter().flat_map(|it| it.texts_of(arguments).map(move |text| (it, text)));
+    least + nanos(DETECTOR, texts.map(|(it, text)| it.candidate_bytes(&text)).sum())
+}
+
+/// The time to count the candidates of `results` rules in a message.
+pub(crate) fn of_prefilters<'p>(
+    rules: impl Iterator<Item = &'p ResultRule>,
+    json: &Json,
+) -> Duration {
+    let searches = rules.filter(|rule| of_search(&rule.find) > 0).count();
+    nanos(PREFILTER, searches * json.text().len()) + nanos(NODE, (1 + searches) * json.node_count())
+}
+
+/// The time that these rules take beyond their prefilters. Each counts with the candidates of all,
+/// because one's redaction can give another new ones.
+pub(crate) fn of_matching<'p>(
+    rules: impl Iterator<Item = &'p ResultRule>,
+    bytes: usize,
+    candidate_bytes: usize,
+) -> Duration {
+    let of_rule = |rule: &ResultRule| match &rule.find {
+        find @ Find::Regex(_) => nanos(of_search(find), bytes),
+        Find::Check(_) | Find::Size(_) => Duration::ZERO,
+        find @ (Find::Secrets(_)
+        | Find::Payment(_)
+        | Find::Emails(_)
+        | Find::Hidden
+        | Find::Urls(_)) => {
+            nanos(REWRITE, bytes) + nanos(of_search(find), candidate_bytes.min(bytes))
+        }
+    };
+    rules.map(of_rule).sum()
+}
+
+fn nanos(each: u64, count: usize) -> Duration {
+    Duration::from_nanos(each.saturating_mul(count as u64))
+}
+
+fn detector_of(test: &Predicate) -> Option<Detector> {
+    if let Predicate::Not(test) = test {
+        return detector_of(test);
+    }
+    if let Predicate::Has(detector) = test { Some(*detector) } else { None }
 }
 
 fn of_test(test: &Predicate) -> u64 {

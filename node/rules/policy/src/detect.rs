@@ -2,7 +2,8 @@
 //!
 //! `docs/reference/detectors.md` says what each detector finds. Repeating a regex search after each
 //! match takes quadratic time on some texts, so each detector is hand-written and starts from bytes
-//! that a match must contain.
+//! that a match must contain. Its prefilter finds these candidates with vector instructions, and
+//! their number tells how long matching can take.
 
 mod cards;
 mod emails;
@@ -12,21 +13,29 @@ mod formats;
 mod hidden;
 mod ibans;
 mod named;
+mod names;
 mod private_keys;
 mod secrets;
 mod urls;
 mod words;
 
+use alloc::borrow::Cow;
 use alloc::vec::Vec;
+use core::iter;
 use core::ops::Range;
 
 use regex_automata::MatchKind;
+use regex_automata::util::lazy::Lazy;
 use regex_automata::util::prefilter::Prefilter;
 
 use self::escapes::{Decoded, Encodings};
 pub(crate) use self::hidden::is_invisible;
 pub(crate) use self::urls::is_listed;
 use crate::json::Value;
+use crate::scan;
+
+/// One candidate costs at most what this many bytes of a detector's worst input do.
+const CANDIDATE_BYTES: usize = 8;
 
 /// A callback that receives each match, from left to right.
 pub(crate) type Show<'s> = &'s mut dyn FnMut(Range<usize>);
@@ -76,15 +85,47 @@ impl Detector {
         }
     }
 
-    /// Whether any string or key of a value has a match. A card number can also be a number.
+    /// How many bytes of a text [`Self::each`] has to examine closely. If none, nothing matches.
+    pub fn candidate_bytes(self, text: &str) -> usize {
+        let decoded = |encodings| Decoded::of(text, encodings).text;
+        match self {
+            Self::Emails => words_from(&decoded(Encodings::All), &emails::AT_SIGN),
+            Self::Cards => {
+                let text = cards::without_stripe_markers(text);
+                cards::candidate_bytes(&Decoded::of(&text, Encodings::All).text)
+            }
+            Self::Ibans => ibans::candidate_bytes(&decoded(Encodings::All)),
+            Self::Hidden => hidden::candidates(text) * CANDIDATE_BYTES,
+            Self::Secrets => secrets::candidates(text, false) * CANDIDATE_BYTES,
+            Self::SecretsV2 => secrets::candidates(text, true) * CANDIDATE_BYTES,
+            Self::Urls => words_from(&decoded(Encodings::Markup), &urls::SCHEME_END),
+        }
+    }
+
+    /// Whether any string or key of a value has a match.
     pub(crate) fn is_in(self, value: Value<'_>) -> bool {
-        let numbers = (self == Self::Cards).then(|| value.numbers()).into_iter().flatten();
-        value.strings().chain(numbers.map(Into::into)).any(|text| {
+        self.texts_of(value).any(|text| {
             let mut found = false;
             self.each(&text, &mut |_| found = true);
             found
         })
     }
+
+    /// The strings and keys of a value. A card number can also be a number.
+    pub(crate) fn texts_of(self, value: Value<'_>) -> impl Iterator<Item = Cow<'_, str>> {
+        let numbers = (self == Self::Cards).then(|| value.numbers()).into_iter().flatten();
+        value.strings().chain(numbers.map(Into::into))
+    }
+}
+
+/// The bytes from each marker to the end of its word.
+fn words_from(text: &str, marker: &Lazy<Literals>) -> usize {
+    let (text, mut end, mut bytes) = (text.as_bytes(), 0, 0);
+    while let Some(at) = Lazy::get(marker).find(text, end) {
+        end = run_end(text, at, |b| !matches!(b, b' ' | b'\t' | b'\r' | b'\n' | b'"'));
+        bytes += CANDIDATE_BYTES + end - at;
+    }
+    bytes
 }
 
 /// Sorts matches, and merges those that overlap.
@@ -99,17 +140,35 @@ pub(crate) fn merge(matches: &mut Vec<Range<usize>>) {
     });
 }
 
-/// Searches for a few texts at once, with vector instructions.
+/// Searches for several texts at once: for a few with vector instructions, and else with a DFA.
 struct Literals(Prefilter);
 
 impl Literals {
-    fn new(literals: &[&str]) -> Self {
+    fn new(literals: &[impl AsRef<[u8]>]) -> Self {
         Self(Prefilter::new(MatchKind::LeftmostFirst, literals).expect("no literal is empty"))
     }
 
     fn find(&self, text: &[u8], from: usize) -> Option<usize> {
         self.0.find(text, (from..text.len()).into()).map(|found| found.start)
     }
+
+    /// Each place at which one of the texts begins.
+    fn places(&self, text: &[u8]) -> impl Iterator<Item = usize> {
+        let mut from = 0;
+        iter::from_fn(move || self.find(text, from).inspect(|at| from = at + 1))
+    }
+}
+
+/// The runs of digits in a text.
+fn digit_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
+    let digits = scan::places(text, |block| scan::between(block, b'0', b'9'));
+    digits.filter_map(move |start| {
+        (start >= end).then(|| {
+            end = run_end(text, start, |byte| byte.is_ascii_digit());
+            start..end
+        })
+    })
 }
 
 /// The bytes of a range that may reach past the end of the text.

@@ -16,6 +16,7 @@ pub use self::reader::ResultReader;
 use self::search::RuleSearch;
 use self::texts::{FieldFormat, Texts};
 use crate::compile::{Plan, Policy};
+use crate::cost;
 use crate::guardrail::Guardrail;
 use crate::json::{Json, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
@@ -206,7 +207,7 @@ impl<'p> Inspection<'p> {
     pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> FilterOutcome {
         let json = reader.inspected(message);
         if self.plans().any(|plan| !plan.results.is_empty()) {
-            return self.by_rules(json);
+            return self.by_rules(json.map(|json| (json, Texts::of(json.root()))));
         }
         let root = json.map(Json::root);
         FilterOutcome {
@@ -216,6 +217,30 @@ impl<'p> Inspection<'p> {
             text_bytes: root.map_or(message.len(), size::of_message) as u64,
             labels_place: root.and_then(LabelsInsertionPoint::of),
         }
+    }
+
+    /// Like [`Self::examine_in`], or `None` if that may take longer than `limit`. Finding that out
+    /// takes no longer either, apart from parsing the message.
+    pub fn examine_within(
+        self,
+        message: &[u8],
+        reader: &mut ResultReader,
+        limit: Duration,
+    ) -> Option<FilterOutcome> {
+        if self.cost(message.len()) <= limit {
+            return Some(self.examine_in(message, reader));
+        }
+        let rules = || self.plans().flat_map(|plan| &plan.results);
+        let json = reader.inspected(message)?;
+        let left = limit.checked_sub(cost::of_prefilters(rules(), json))?;
+        let texts = Texts::of(json.root());
+        let texts = match rules().map(|rule| search::candidate_bytes(rule, &texts)).sum() {
+            // Only the rules for the size are left.
+            0 => Texts::default(),
+            bytes if cost::of_matching(rules(), message.len(), bytes) <= left => texts,
+            _ => return None,
+        };
+        Some(self.by_rules(Some((json, texts))))
     }
 
     fn guardrail_with(self, rule: &ResultRule) -> Option<&'p Guardrail> {
@@ -229,11 +254,12 @@ impl<'p> Inspection<'p> {
         self.guardrail_with(rule).map_or_else(|| rule.name.clone(), |it| it.rule_name(&rule.name))
     }
 
-    fn by_rules(self, json: Option<&Json>) -> FilterOutcome {
+    fn by_rules(self, message: Option<(&Json, Texts<'_>)>) -> FilterOutcome {
+        let json = message.as_ref().map(|(json, _)| *json);
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
-        let (delivery, text_bytes) = match json {
-            Some(json) => evaluate(json, &mut searches).unwrap_or_else(|rule| {
+        let (delivery, text_bytes) = match message {
+            Some((json, texts)) => evaluate(json, texts, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule.on_deny.as_deref().filter(|text| !text.trim().is_empty());
                 (Delivery::Withheld(reason.unwrap_or(&rule.name).into()), 0)
             }),
@@ -253,9 +279,10 @@ impl<'p> Inspection<'p> {
 /// Applies the rules. Returns the delivery and its size, or the rule that blocks the message.
 fn evaluate<'p>(
     json: &Json,
+    texts: Texts<'_>,
     searches: &mut [RuleSearch<'p>],
 ) -> Result<(Delivery, usize), &'p ResultRule> {
-    let (texts, mut bytes) = (Texts::of(json.root()), size::of_message(json.root()));
+    let mut bytes = size::of_message(json.root());
     for search in &mut *searches {
         search.count_reasons_to_withhold(&texts, bytes);
     }

@@ -17,7 +17,6 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
 
-use regex_automata::util::pool::Pool;
 use thiserror::Error;
 
 use crate::goregex::SchemaPattern;
@@ -33,8 +32,6 @@ pub struct Schema {
     patterns: Vec<SchemaPattern>,
     /// The first parts that are not checked, and how many there are.
     unchecked: (Vec<UnusableSchemaPart>, usize),
-    /// Scratch buffers for unescaping strings.
-    scratch: Pool<String>,
 }
 
 impl Schema {

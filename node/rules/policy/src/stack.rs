@@ -13,7 +13,8 @@ use core::time::Duration;
 use crate::guardrail::Guardrail;
 
 use crate::auto_lock::AutoLock;
-use crate::compile::{LimitRow, Policy, RuleRow};
+use crate::compile::{LimitRow, Plan, Policy, RuleRow};
+use crate::cost;
 use crate::input_selection::NeededInputs;
 use crate::inputs::{CallInputs, LocalTime};
 use crate::json::Value;
@@ -368,6 +369,16 @@ impl PolicyStack {
 
     pub fn call_cost(&self, tool: &str, bytes: usize) -> Duration {
         self.policies().map(|it| it.call_cost(tool, bytes)).sum()
+    }
+
+    /// Like [`Self::call_cost`], but closer if that is above `limit`. Takes at most that long.
+    pub fn scanned_call_cost(&self, tool: &str, arguments: Value<'_>, limit: Duration) -> Duration {
+        let worst = self.call_cost(tool, arguments.span().len());
+        if worst <= limit {
+            return worst;
+        }
+        let plans = self.policies().flat_map(|it| it.plan(tool).into_iter().chain([&it.star]));
+        cost::of_scanned_call(worst, plans.flat_map(Plan::conditions), arguments, limit)
     }
 
     pub fn reads_inputs(&self) -> bool {

@@ -1,12 +1,12 @@
 //! Detects payment card numbers by their layout, their network's prefix and length, and the Luhn
 //! checksum.
 
-use core::ops::RangeInclusive;
+use core::ops::{Range, RangeInclusive};
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
-use super::{Show, after, before, group_separator, part, run_end};
+use super::{CANDIDATE_BYTES, Show, after, before, digit_runs, group_separator, part, run_end};
 
 /// The first four digits of each network's numbers, and their lengths.
 const NETWORKS: [(RangeInclusive<u16>, &[usize]); 18] = [
@@ -46,19 +46,26 @@ pub(super) fn without_stripe_markers(text: &str) -> Cow<'_, str> {
 }
 
 pub(super) fn each(text: &str, show: Show<'_>) {
-    let (text, mut at, mut last_end) = (text.as_bytes(), 0, None);
-    while let Some(skipped) = after(text, at).iter().position(u8::is_ascii_digit) {
-        let start = at + skipped;
-        at = run_end(text, start, |byte| byte.is_ascii_digit());
+    let (text, mut last_end) = (text.as_bytes(), None);
+    for Range { start, end } in first_groups(text) {
         let follows_card = last_end.is_some_and(|end| end + 1 == start);
-        if (at - start == 4 || (14..=19).contains(&(at - start)))
-            && (follows_card || begins_word(before(text, start), at - start == 4))
+        if last_end.is_none_or(|end| end <= start)
+            && (follows_card || begins_word(before(text, start), end - start == 4))
             && let Some(end) = card_end(text, start)
         {
             show(start..end);
-            (at, last_end) = (end, Some(end));
+            last_end = Some(end);
         }
     }
+}
+
+pub(super) fn candidate_bytes(text: &str) -> usize {
+    first_groups(text.as_bytes()).count() * CANDIDATE_BYTES
+}
+
+/// The digits that may be a whole number, or its first group.
+fn first_groups(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    digit_runs(text).filter(|run| matches!(run.len(), 4 | 14..=19))
 }
 
 /// Whether the digits after this text are not the rest of an identifier, a fraction or a table row.

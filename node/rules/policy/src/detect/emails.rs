@@ -6,7 +6,7 @@ use regex_automata::util::lazy::Lazy;
 
 use super::{Literals, Show, is_unspaced};
 
-static AT_SIGN: Lazy<Literals> = Lazy::new(|| Literals::new(&["@"]));
+pub(super) static AT_SIGN: Lazy<Literals> = Lazy::new(|| Literals::new(&["@"]));
 
 /// Extensions of files and systemd units that are not top-level domains.
 const NO_DOMAINS: [&str; 43] = [

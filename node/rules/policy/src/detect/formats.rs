@@ -3,17 +3,22 @@
 mod table;
 
 use alloc::vec::Vec;
+use core::iter;
 use core::ops::Range;
 
 use regex_automata::util::lazy::Lazy;
 
 use self::table::{FIRST_LIST, MARKED, SECOND_LIST};
 use super::words::{SAMPLE_BYTES, has_both_cases, is_words};
-use super::{Show, after, before, contains, is_base64, is_base64url, part, run_end, run_start};
+use super::{
+    Literals, Show, after, before, contains, is_base64, is_base64url, part, run_end, run_start,
+};
 
 static FIRST: Lazy<FormatIndex> = Lazy::new(|| FormatIndex::new(false));
 static BOTH: Lazy<FormatIndex> = Lazy::new(|| FormatIndex::new(true));
 
+/// Longer beginnings would enlarge the automaton, and rule out little more.
+const BEGINNING_BYTES_MAX: usize = 8;
 /// How many bytes after an AWS key id are searched for its secret key.
 const AWS_PAIR_BYTES: usize = 160;
 const AWS_SECRET_BYTES: usize = 40;
@@ -50,11 +55,11 @@ struct TokenFormat {
     rest: PrefixedFormat,
 }
 
-/// Formats by the first two bytes of their prefix.
 struct FormatIndex {
+    /// By prefix.
     sorted: Vec<TokenFormat>,
-    /// For each first byte, a bit for each second one.
-    pairs: [u128; 128],
+    /// The beginnings of all prefixes and markers.
+    beginnings: Literals,
 }
 
 impl Alphabet {
@@ -83,27 +88,28 @@ impl FormatIndex {
             .map(|(lead, rest)| TokenFormat { lead, rest })
             .collect();
         sorted.sort_by_key(|format| format.rest.0);
-        let mut pairs = [0; 128];
-        let prefixes = sorted.iter().map(|format| format.rest.0);
+        let mut all = Vec::from_iter(sorted.iter().flat_map(|it| beginnings(it.rest.0.as_bytes())));
         // JSON Web Tokens and Discord's tokens have no entry in the table.
-        for prefix in prefixes.chain(["ew", "ey", "=M", "=N", "=O", ":M", ":N", ":O"]) {
-            if let [first, second, ..] = prefix.as_bytes()
-                && let Some(seconds) = pairs.get_mut(usize::from(*first))
-            {
-                *seconds |= 1 << second;
-            }
-        }
-        Self { sorted, pairs }
+        let discord = ["=M", "=N", "=O", ":M", ":N", ":O", "NR"].into_iter().filter(|_| is_v2);
+        all.extend(["ewo", "eyA", "eyJ"].into_iter().chain(discord).map(Vec::from));
+        all.sort_unstable();
+        all.dedup();
+        Self { sorted, beginnings: Literals::new(&all) }
+    }
+
+    fn of(is_v2: bool) -> &'static Self {
+        Lazy::get(if is_v2 { &BOTH } else { &FIRST })
     }
 
     /// The first place in `within` at which a prefix or marker may begin.
     fn next_place(&self, text: &[u8], within: Range<usize>) -> Option<usize> {
-        let mut pairs = part(text, within.clone()).array_windows();
-        let has = |[first, second]: &[u8; 2]| {
-            let seconds = self.pairs.get(usize::from(first & 0x7f));
-            seconds.is_some_and(|seconds| seconds >> (second & 0x7f) & 1 == 1)
-        };
-        pairs.position(has).map(|at| within.start + at)
+        self.beginnings.find(before(text, within.end), within.start)
+    }
+
+    /// The same for a whole run, which may also begin with one of Discord's tokens.
+    fn first_place(&self, text: &[u8], run: Range<usize>) -> Option<usize> {
+        let is_discord = matches!(text.get(run.start), Some(b'M' | b'N' | b'O'));
+        if is_discord { Some(run.start) } else { self.next_place(text, run) }
     }
 
     /// The longest token with a prefix or marker at `at`, which begins no earlier than `from`.
@@ -116,6 +122,19 @@ impl FormatIndex {
             .take_while(|format| prefix(format).first_chunk() == Some(pair))
             .filter_map(|format| format.token(text, from, at))
             .max_by_key(|found| found.end)
+    }
+}
+
+/// The texts that a prefix can begin with, up to its first wildcard. Two bytes would be too common,
+/// so a wildcard after them is spelt out.
+fn beginnings(prefix: &[u8]) -> Vec<Vec<u8>> {
+    let prefix = before(prefix, BEGINNING_BYTES_MAX);
+    let fixed = |text| before(text, run_end(text, 0, |b| b != b'#' && b != b'?'));
+    match prefix {
+        [first, second, b'?', rest @ ..] => {
+            (b'a'..=b'z').map(|third| [&[*first, *second, third], fixed(rest)].concat()).collect()
+        }
+        _ => Vec::from([fixed(prefix).to_vec()]),
     }
 }
 
@@ -178,10 +197,18 @@ impl TokenFormat {
     }
 }
 
+/// The number of places in `run` at which a token may begin.
+pub(super) fn candidates(text: &[u8], run: Range<usize>, is_v2: bool) -> usize {
+    let index = FormatIndex::of(is_v2);
+    let first = index.first_place(text, run.clone());
+    iter::successors(first, |at| index.next_place(text, at + 1..run.end)).count()
+}
+
 /// Reports the tokens that begin in `run`.
 pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) {
-    let index = Lazy::get(if is_v2 { &BOTH } else { &FIRST });
-    let (mut from, mut at, mut no_jwt_before) = (run.start, run.start, 0);
+    let index = FormatIndex::of(is_v2);
+    let mut at = index.first_place(text, run.clone()).unwrap_or(run.end);
+    let (mut from, mut no_jwt_before) = (run.start, 0);
     while at < run.end {
         let found = match after(text, at) {
             [b'e', b'y', b'J' | b'A', ..] | [b'e', b'w', b'o', ..]

@@ -54,7 +54,14 @@ pub(super) fn each(text: &str, show: Show<'_>) {
     });
 }
 
-fn in_plain(text: &str, show: Show<'_>) {
+/// The invisible characters, and the escapes that may be one.
+pub(super) fn candidates(text: &str) -> usize {
+    let escapes = if text.contains("\\u") { text.matches('\\').count() } else { 0 };
+    escapes + invisible_characters(text).count()
+}
+
+/// Each invisible character with its offset.
+fn invisible_characters(text: &str) -> impl Iterator<Item = (usize, char)> {
     // Control characters, and the UTF-8 lead bytes of the other invisible characters: 0xc2, 0xcd,
     // 0xe1 to 0xe3, 0xef or 0xf3.
     let may_begin = |block: u8x32| {
@@ -68,13 +75,17 @@ fn in_plain(text: &str, show: Show<'_>) {
             | is(0xef)
             | is(0xf3)
     };
+    let places = scan::places(text.as_bytes(), may_begin);
+    places.filter_map(|at| Some((at, text.get(at..)?.chars().next().filter(|c| is_invisible(*c))?)))
+}
+
+fn in_plain(text: &str, show: Show<'_>) {
     let (mut flag_end, mut line) = (0, (0..0, false));
-    for at in scan::places(text.as_bytes(), may_begin) {
-        let (before, rest) = text.split_at_checked(at).unwrap_or_default();
-        let mut after = rest.chars();
-        let Some(c) = after.next().filter(|c| is_invisible(*c) && at >= flag_end) else {
+    for (at, c) in invisible_characters(text) {
+        if at < flag_end {
             continue;
-        };
+        }
+        let (before, rest) = text.split_at(at);
         let flag = FLAGS.iter().find(|flag| rest.starts_with(**flag));
         if let Some(flag) = flag.filter(|_| before.ends_with(BLACK_FLAG)) {
             flag_end = at + flag.len();
@@ -86,7 +97,7 @@ fn in_plain(text: &str, show: Show<'_>) {
             }
             line.1
         } else {
-            is_needed(before, c, after.as_str())
+            is_needed(before, c, rest.split_at(c.len_utf8()).1)
         };
         if !is_needed {
             show(at..at + c.len_utf8());

@@ -1,7 +1,7 @@
 //! Detects international bank account numbers (ISO 13616) by their country's length and their
 //! checksum.
 
-use super::{Show, after, before, group_separator, part, run_end};
+use super::{CANDIDATE_BYTES, Show, after, before, digit_runs, group_separator, part};
 
 /// The countries of the IBAN registry, by the length of their numbers.
 const COUNTRIES: [(usize, &str); 18] = [
@@ -26,19 +26,28 @@ const COUNTRIES: [(usize, &str); 18] = [
 ];
 
 pub(super) fn each(text: &str, show: Show<'_>) {
-    let (text, mut at) = (text.as_bytes(), 0);
-    while let Some(skipped) = after(text, at).iter().position(u8::is_ascii_digit) {
-        let check_digits = at + skipped;
-        at = run_end(text, check_digits, |byte| byte.is_ascii_digit());
-        if at - check_digits >= 2
-            && let Some(start) = check_digits.checked_sub(2)
-            && begins_word(before(text, start))
+    let (text, mut last_end) = (text.as_bytes(), 0);
+    for start in starts(text) {
+        if start + 2 >= last_end
             && let Some(end) = iban_end(text, start)
         {
             show(start..end);
-            at = end;
+            last_end = end;
         }
     }
+}
+
+pub(super) fn candidate_bytes(text: &str) -> usize {
+    starts(text.as_bytes()).count() * CANDIDATE_BYTES
+}
+
+/// The words that begin with two letters and two digits.
+fn starts(text: &[u8]) -> impl Iterator<Item = usize> {
+    let check_digits = digit_runs(text).filter(|run| run.len() >= 2);
+    check_digits.filter_map(|run| run.start.checked_sub(2)).filter(|start| {
+        part(text, *start..start + 2).iter().all(u8::is_ascii_alphabetic)
+            && begins_word(before(text, *start))
+    })
 }
 
 /// Statements often print a label, or the code of an MT940 subfield, directly before the number.
@@ -59,8 +68,7 @@ fn ends_word(after: &[u8]) -> bool {
 
 fn iban_end(text: &[u8], start: usize) -> Option<usize> {
     let head = part(text, start..start + 4);
-    let (country, _) =
-        head.split_at_checked(2).filter(|(it, _)| it.iter().all(u8::is_ascii_alphabetic))?;
+    let country = before(head, 2);
     let is_country = |code: &str| code.as_bytes().eq_ignore_ascii_case(country);
     let (length, _) = COUNTRIES.iter().find(|(_, codes)| codes.split(' ').any(is_country))?;
     let (mut at, mut remainder) = (start + head.len(), 0);

@@ -1,99 +1,30 @@
 //! Secrets without a format of their own: a value after the name of a secret, or the password in
 //! a URL. Source code has the same names, so the value must not look like code or a placeholder.
 
-use alloc::vec::Vec;
 use core::ops::Range;
 
 use regex_automata::util::lazy::Lazy;
 
+use super::names::{
+    NAME_BYTES_MAX, SecretKind, contains_in_any_case, has_small_letter, kind_at, may_end_name,
+    name_before, skip, skip_back,
+};
 use super::words::{SAMPLE_BYTES, has_both_cases, is_words, percent_in_words};
 use super::{
     Literals, Show, after, before, contains, is_base64url, is_unspaced, part, run_end, run_start,
 };
 use crate::scan;
 
-const NAME_BYTES_MAX: usize = 48;
 const KEY_BYTES_MIN: usize = 16;
 const PASSWORD_BYTES: Range<usize> = 6..129;
 const USER_BYTES_MAX: usize = 256;
-/// The greatest distance, in bytes, from a cookie back to the name of its header.
-const COOKIE_BYTES_MAX: usize = 256;
 const DJANGO_PREFIX: &[u8] = b"django-insecure-";
 
-const PASSWORDS: [&str; 5] = ["password", "passwd", "passphrase", "pwd", "secret"];
-const KEYS: [&str; 10] = [
-    "authorization",
-    "amzsignature",
-    "credential",
-    "credentials",
-    "keysecret",
-    "secretid",
-    "secretkeybase",
-    "secretstring",
-    "sessionid",
-    "xapi",
-];
-/// Words before `key` that make it a secret.
-const SECRET_KEYS: [&str; 20] = [
-    "access",
-    "account",
-    "admin",
-    "api",
-    "app",
-    "application",
-    "auth",
-    "client",
-    "deploy",
-    "encryption",
-    "functions",
-    "license",
-    "master",
-    "primary",
-    "private",
-    "role",
-    "secret",
-    "service",
-    "signing",
-    "subscription",
-];
-/// Words before `token` or `_KEY` that mark a non-secret value, which agents must pass on.
-const NO_SECRETS: [&str; 26] = [
-    "cache",
-    "cancellation",
-    "change",
-    "client",
-    "continuation",
-    "continue",
-    "cursor",
-    "delta",
-    "foreign",
-    "gpg",
-    "idempotency",
-    "next",
-    "object",
-    "page",
-    "pagination",
-    "partition",
-    "prev",
-    "progress",
-    "pub",
-    "public",
-    "publickey",
-    "publishable",
-    "request",
-    "resume",
-    "skip",
-    "sync",
-];
-/// Suffixes that may follow the name of a secret, as in `API_KEY_PROD`.
-const STAGES: [&str; 7] = ["prod", "production", "live", "dev", "staging", "test", "value"];
 const SCHEMES: [&str; 7] = ["bearer", "basic", "token", "bot", "apikey", "ssws", "key"];
 const PLACEHOLDERS: [&str; 12] = [
     "pass", "pwd", "secret", "your", "example", "change", "redacted", "none", "null", "true",
     "false", "string",
 ];
-/// Kubernetes objects that a chart refers to by name.
-const SECRET_OBJECTS: [&str; 3] = ["existingsecret", "pullsecret", "tlssecret"];
 /// Words in the names of UI strings, as in `CONFIRM_PASSWORD`.
 const LABELS: &str =
     "CHANGE CONFIRM ENTER FORGOT HIDE INCORRECT INVALID LABEL REPEAT RESET SHOW UPDATE WRONG";
@@ -101,25 +32,17 @@ const LABELS: &str =
 const TERMS: &str = "aes128 aes256 argon2 base32 base58 base64 bytes32 ed25519 int8 int16 int32 \
     int64 md5 oauth2 pbkdf2 sha1 sha256 sha512 utf8 utf16 x509";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum SecretKind {
-    /// Randomly generated.
-    Key,
-    /// Possibly chosen by a user.
-    Password,
-}
+/// What marks a password that has no separator, or no name.
+static MARKERS: Lazy<Literals> =
+    Lazy::new(|| Literals::new(&["assword", "ASSWORD", "@tcp(", "@unix(", " -u", " --user"]));
 
 /// Reports the secrets after `=`, `:` or an XML tag, then the passwords without such a separator.
 pub(super) fn each(text: &[u8], show: Show<'_>) {
-    let separators = scan::places(text, |block| {
-        scan::equal(block, b'=') | scan::equal(block, b':') | scan::equal(block, b'>')
-    });
-    let mut from = 0;
-    for at in separators {
+    let (has_marker, mut from) = (Lazy::get(&MARKERS).find(text, 0).is_some(), 0);
+    for at in separators(text, has_marker) {
         let found = match after(text, at) {
             _ if at < from => None,
             [b':', b'/', b'/', ..] => in_url(text, at + 3),
-            [b':', b':', ..] => None,
             [b':', ..] => assigned(text, at).or_else(|| after_user_flag(text, at)),
             _ => assigned(text, at),
         };
@@ -128,29 +51,33 @@ pub(super) fn each(text: &[u8], show: Show<'_>) {
             show(found);
         }
     }
-    without_sign(text, show);
+    for at in has_marker.then(|| Lazy::get(&MARKERS).places(text)).into_iter().flatten() {
+        let found = match text.get(at) {
+            Some(b'a' | b'A') => after_word(text, at),
+            Some(b'@') => in_go_dsn(text, at),
+            Some(_) | None => None,
+        };
+        found.into_iter().for_each(&mut *show);
+    }
 }
 
-fn without_sign(text: &[u8], show: Show<'_>) {
-    type Reader = fn(&[u8], usize) -> Option<Range<usize>>;
-    static MARKERS: Lazy<[(Literals, Reader); 4]> = Lazy::new(|| {
-        let marker = |text: &str, read: Reader| (Literals::new(&[text]), read);
-        [
-            marker("assword", after_word),
-            marker("ASSWORD", after_word),
-            marker("@tcp(", in_go_dsn),
-            marker("@unix(", in_go_dsn),
-        ]
+/// The number of places at which [`each`] may find a secret.
+pub(super) fn candidates(text: &[u8]) -> usize {
+    let markers = Lazy::get(&MARKERS).places(text).count();
+    markers + separators(text, markers > 0).count()
+}
+
+/// The separators that may be followed by a secret.
+fn separators(text: &[u8], has_marker: bool) -> impl Iterator<Item = usize> {
+    let all = scan::places(text, |block| {
+        scan::equal(block, b'=') | scan::equal(block, b':') | scan::equal(block, b'>')
     });
-    for (marker, read) in Lazy::get(&MARKERS) {
-        let mut from = 0;
-        while let Some(at) = marker.find(text, from) {
-            from = at + 1;
-            if let Some(found) = read(text, at) {
-                show(found);
-            }
-        }
-    }
+    all.filter(move |&at| match after(text, at) {
+        [b':', b'/', b'/', rest @ ..] => before(rest, USER_BYTES_MAX).contains(&b'@'),
+        [b':', b':', ..] => false,
+        [b':', ..] if has_marker && follows_user_flag(text, at) => true,
+        _ => may_end_name(text, name_end_before_sign(text, at)),
+    })
 }
 
 /// The password of `--password …`, `.netrc`, SQL's `PASSWORD '…'` and `define('PASSWORD', '…')`.
@@ -201,8 +128,27 @@ fn in_go_dsn(text: &[u8], sign: usize) -> Option<Range<usize>> {
 /// Reports the key at `at` if only spaces, quotes or brackets separate it from its name, as in
 /// `Bearer …`, `--token …`, `setApiKey("…")` or a table.
 pub(super) fn after_space(text: &[u8], at: usize, show: Show<'_>) {
-    let near = at.saturating_sub(NAME_BYTES_MAX);
-    let mut end = run_start(text, near..at, |b| b" \t\"'`(|".contains(&b));
+    if let Some(end) = name_end_before_space(text, at)
+        && (is_bearer(text, end) || kind_at(text, end).is_some())
+        && let Some(found) = key(text, at)
+    {
+        show(found);
+    }
+}
+
+/// Whether [`after_space`] may find a key.
+pub(super) fn may_follow_name(text: &[u8], at: usize) -> bool {
+    name_end_before_space(text, at)
+        .is_some_and(|end| is_bearer(text, end) || may_end_name(text, end))
+}
+
+fn is_bearer(text: &[u8], end: usize) -> bool {
+    part(text, end.saturating_sub(6)..end).eq_ignore_ascii_case(b"bearer")
+}
+
+fn name_end_before_space(text: &[u8], at: usize) -> Option<usize> {
+    let is_gap = |b| matches!(b, b' ' | b'\t' | b'"' | b'\'' | b'`' | b'(' | b'|');
+    let mut end = run_start(text, at.saturating_sub(NAME_BYTES_MAX)..at, is_gap);
     // `define('API_KEY', '…')`
     if let [.., b'"' | b'\'', b','] = before(text, end)
         && matches!(before(text, at), [.., b'"' | b'\''])
@@ -211,19 +157,17 @@ pub(super) fn after_space(text: &[u8], at: usize, show: Show<'_>) {
     } else if before(text, end).ends_with(b" is") {
         end -= " is".len();
     }
-    if matches!(part(text, end..at), [] | [b'"' | b'\'' | b'`'] | [.., b'(']) {
-        return;
-    }
-    let is_bearer = part(text, end.saturating_sub(6)..end).eq_ignore_ascii_case(b"bearer");
-    if (is_bearer || kind_at(text, end).is_some())
-        && let Some(found) = key(text, at)
-    {
-        show(found);
-    }
+    (!matches!(part(text, end..at), [] | [b'"' | b'\'' | b'`'] | [.., b'('])).then_some(end)
+}
+
+#[inline]
+fn name_end_before_sign(text: &[u8], separator: usize) -> usize {
+    let is_gap = |b| matches!(b, b' ' | b'\t' | b'"' | b'\'' | b'`' | b']' | b'*');
+    run_start(text, separator.saturating_sub(NAME_BYTES_MAX)..separator, is_gap)
 }
 
 fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
-    let mut name_end = skip_back(text, separator, b" \t\"'`]*");
+    let mut name_end = name_end_before_sign(text, separator);
     if !may_end_name(text, name_end) {
         return None;
     }
@@ -350,131 +294,8 @@ fn is_setting(text: &[u8], name: Range<usize>, value: &Range<usize>) -> bool {
     }
 }
 
-/// Rules out most names by their last three letters, which is much quicker than reading them.
-fn may_end_name(text: &[u8], end: usize) -> bool {
-    static ENDINGS: Lazy<Vec<[u8; 3]>> = Lazy::new(|| {
-        let others =
-            ["_id", "-id", "auth", "key", "pass", "pat", "sid", "sig", "str", "string", "token"];
-        let names = PASSWORDS.iter().chain(&KEYS).chain(&STAGES).chain(&others);
-        let mut all: Vec<_> =
-            names.filter_map(|name| name.as_bytes().last_chunk().copied()).collect();
-        all.sort_unstable();
-        all
-    });
-    let end = run_start(text, end.saturating_sub(4)..end, |b| b.is_ascii_digit() || b == b'_');
-    before(text, end).last_chunk().is_some_and(|last: &[u8; 3]| {
-        let last = last.map(|b| b.to_ascii_lowercase());
-        Lazy::get(&ENDINGS).binary_search(&last).is_ok()
-    })
-}
-
-fn skip(text: &[u8], at: usize, bytes: &[u8]) -> usize {
-    run_end(before(text, at + NAME_BYTES_MAX), at, |b| bytes.contains(&b))
-}
-
-fn skip_back(text: &[u8], at: usize, bytes: &[u8]) -> usize {
-    run_start(text, at.saturating_sub(NAME_BYTES_MAX)..at, |b| bytes.contains(&b))
-}
-
-fn name_before(text: &[u8], end: usize) -> Range<usize> {
-    run_start(text, end.saturating_sub(NAME_BYTES_MAX)..end, is_base64url)..end
-}
-
-/// The kind of secret, if any, that the name ending at `end` indicates.
-fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
-    if !may_end_name(text, end) {
-        return None;
-    }
-    let place = name_before(text, end);
-    let written = part(text, place.clone());
-    // Include the preceding word, for `API key` and `stripe.secret.key`.
-    let start = match before(text, place.start) {
-        [.., b' ' | b'.'] if !written.is_empty() => name_before(text, place.start - 1).start,
-        _ => place.start,
-    };
-    let mut letters = [0; 2 * NAME_BYTES_MAX];
-    let (length, word_starts) = spell(part(text, start..end), &mut letters);
-    let name = before(&letters, length);
-    let name =
-        STAGES.iter().fold(name, |name, stage| name.strip_suffix(stage.as_bytes()).unwrap_or(name));
-    let ends = |name: &[u8], list: &[&str]| list.iter().any(|end| name.ends_with(end.as_bytes()));
-    let last_word = written.rsplit(|b| matches!(b, b'_' | b'-')).next()?;
-    let is_last = |word: &str| last_word.eq_ignore_ascii_case(word.as_bytes());
-    let is_variable = written.len() > last_word.len() && !has_small_letter(written);
-    // Alone, `PASS:` is the result of a test.
-    let is_assigned = after(text, skip(text, end, b" ")).starts_with(b"=");
-    let is_directory = matches!(written, b"PWD" | b"OLDPWD")
-        && !before(text, place.start).ends_with(b";")
-        && text.get(skip(text, end, b" =:\"'")) == Some(&b'/');
-    if is_directory {
-        return None;
-    }
-    if ends(name, &SECRET_OBJECTS) {
-        return Some(SecretKind::Key);
-    }
-    if ends(name, &PASSWORDS) || (is_last("pass") && (is_assigned || written != last_word)) {
-        return Some(SecretKind::Password);
-    }
-    let is_in_query = matches!(before(text, place.start), [.., b'?' | b'&']);
-    let is_key = if let Some(kind) = name.strip_suffix(b"token") {
-        // AWS's `ClientToken` makes a request idempotent. A variable of that name is a credential.
-        !is_passed_on(kind, word_starts)
-            || ends(kind, &["vaultclient", "statuspage"])
-            || (is_variable && kind.ends_with(b"client"))
-    } else if let Some(kind) = name.strip_suffix(b"key") {
-        let is_secret = ends(kind, &SECRET_KEYS) || (is_in_query && written == b"key");
-        is_secret || (is_variable && !is_passed_on(kind, word_starts))
-    } else {
-        ends(name, &KEYS)
-            || is_last("auth")
-            || (is_last("pat") && is_variable)
-            || (is_last("sig") && is_in_query)
-            || (ends(name, &["session", "sid"]) && is_cookie(text, end))
-    };
-    is_key.then_some(SecretKind::Key)
-}
-
-/// Writes the letters of a name in lower case. Returns their count, and a bit for each letter that
-/// begins a word.
-fn spell(name: &[u8], letters: &mut [u8; 2 * NAME_BYTES_MAX]) -> (usize, u128) {
-    let (mut length, mut word_starts) = (0, 0);
-    let all = name.iter().zip(0_usize..);
-    let all = all.filter(|(byte, _)| byte.is_ascii_alphabetic());
-    for (letter, (byte, at)) in letters.iter_mut().zip(all) {
-        let is = |at: usize, class: fn(&u8) -> bool| name.get(at).is_some_and(class);
-        let last = at.wrapping_sub(1);
-        let is_hump = byte.is_ascii_uppercase()
-            && (is(last, u8::is_ascii_lowercase) || is(at + 1, u8::is_ascii_lowercase));
-        word_starts |= u128::from(is_hump || !is(last, u8::is_ascii_alphabetic)) << length;
-        (*letter, length) = (byte.to_ascii_lowercase(), length + 1);
-    }
-    (length, word_starts)
-}
-
-/// Whether the last word of a name is one of [`NO_SECRETS`], or several, as `nextpage`.
-fn is_passed_on(letters: &[u8], word_starts: u128) -> bool {
-    let mut rests = NO_SECRETS.iter().filter_map(|word| letters.strip_suffix(word.as_bytes()));
-    rests.any(|rest| (word_starts >> rest.len()) & 1 == 1 || is_passed_on(rest, word_starts))
-}
-
-/// Whether the name that ends at `end` is assigned on a line that mentions cookies.
-fn is_cookie(text: &[u8], end: usize) -> bool {
-    let near = end.saturating_sub(COOKIE_BYTES_MAX);
-    let line = || part(text, run_start(text, near..end, |b| b != b'\n')..end);
-    text.get(end) == Some(&b'=') && contains_in_any_case(line(), "cookie")
-}
-
-fn contains_in_any_case(text: &[u8], word: &str) -> bool {
-    let mut pieces = text.windows(word.len());
-    pieces.any(|piece| piece.eq_ignore_ascii_case(word.as_bytes()))
-}
-
 fn is_of_key(byte: u8) -> bool {
     is_base64url(byte) || b"+/=.~%:|!".contains(&byte)
-}
-
-fn has_small_letter(text: &[u8]) -> bool {
-    text.iter().any(u8::is_ascii_lowercase)
 }
 
 /// The randomly generated key at `at`, if there is one.
@@ -641,11 +462,13 @@ fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
 
 /// The password of `curl -u user:password`.
 fn after_user_flag(text: &[u8], colon: usize) -> Option<Range<usize>> {
+    let found = follows_user_flag(text, colon).then(|| password_at(text, colon + 1, None))?;
+    found.filter(|at| is_password(part(text, at.clone()), None, false))
+}
+
+fn follows_user_flag(text: &[u8], colon: usize) -> bool {
     let near = colon.saturating_sub(NAME_BYTES_MAX);
     let user = run_start(text, near..colon, |b| is_base64url(b) || b"@.".contains(&b));
     let flag = before(text, skip_back(text, user, b" =\"'"));
-    if !flag.ends_with(b" -u") && !flag.ends_with(b" --user") {
-        return None;
-    }
-    password_at(text, colon + 1, None).filter(|at| is_password(part(text, at.clone()), None, false))
+    flag.ends_with(b" -u") || flag.ends_with(b" --user")
 }

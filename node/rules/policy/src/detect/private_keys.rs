@@ -5,7 +5,7 @@
 use regex_automata::util::lazy::Lazy;
 
 use super::words::{has_both_cases, is_words};
-use super::{Literals, Show, after, before, contains, is_base64, part, run_end};
+use super::{CANDIDATE_BYTES, Literals, Show, after, before, contains, is_base64, part, run_end};
 
 static BEGIN: Lazy<Literals> = Lazy::new(|| Literals::new(&["-BEGIN ", "- BEGIN "]));
 
@@ -25,6 +25,11 @@ pub(super) fn each(text: &[u8], show: Show<'_>) {
         }
         from = end.unwrap_or(at + 1);
     }
+}
+
+/// A key has no greatest length, so all that follows its first line counts.
+pub(super) fn candidates(text: &[u8]) -> usize {
+    Lazy::get(&BEGIN).find(text, 0).map_or(0, |at| (text.len() - at).div_ceil(CANDIDATE_BYTES))
 }
 
 /// Where `BEGIN RSA PRIVATE KEY-----`, or the like, ends.

@@ -10,7 +10,7 @@ use super::{Literals, Show, before, is_unspaced, run_end, run_start};
 use crate::limits::URL_OR_PATH_BYTES;
 use crate::place::AllowedUrls;
 
-static SCHEME_END: Lazy<Literals> = Lazy::new(|| Literals::new(&["://"]));
+pub(super) static SCHEME_END: Lazy<Literals> = Lazy::new(|| Literals::new(&["://"]));
 
 pub(super) fn each(text: &str, show: Show<'_>) {
     let (bytes, mut from) = (text.as_bytes(), 0);

@@ -125,6 +125,11 @@ impl Json {
         self.text
     }
 
+    /// The number of values and keys.
+    pub(crate) fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// The value with this [`Value::index`].
     pub(crate) fn value(&self, index: u32) -> Value<'_> {
         Value::at(&self.text, &self.nodes, index)

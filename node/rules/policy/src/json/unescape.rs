@@ -1,9 +1,13 @@
 //! Decodes the escapes of a JSON string.
 
 use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
 use core::str::Chars;
 
 use crate::scan;
+
+const BLOCK_BYTES: usize = 32;
 
 /// The decoded characters of a JSON string. A lone surrogate or a malformed escape yields U+FFFD,
 /// but the parser and the profile reject those first.
@@ -17,40 +21,55 @@ impl<'d> Unescaped<'d> {
         Self { rest: inner.chars() }
     }
 
-    /// Appends all characters.
-    pub(crate) fn append_to(self, text: &mut String) {
-        text.reserve(self.source_left());
-        self.each_piece(|plain, escaped| {
-            text.push_str(plain);
-            if let Some(escaped) = escaped {
-                text.push(escaped);
+    /// All characters. JSON in a string has an escape every few bytes, so the pieces between them
+    /// are copied as whole blocks, which needs no call.
+    pub(crate) fn into_text(self) -> String {
+        let source = self.rest.as_str().as_bytes();
+        let mut text = Vec::with_capacity(source.len() + BLOCK_BYTES);
+        let mut from = 0;
+        self.each_escape(|written, meaning| {
+            let end = text.len() + (written.start - from);
+            match source.split_at(from).1.first_chunk::<BLOCK_BYTES>() {
+                Some(block) if written.start - from <= BLOCK_BYTES => text.extend_from_slice(block),
+                Some(_) | None => append(&mut text, source.get(from..written.start)),
             }
+            text.truncate(end);
+            match u8::try_from(meaning) {
+                Ok(ascii @ ..0x80) => text.push(ascii),
+                Ok(_) | Err(_) => {
+                    append(&mut text, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes()))
+                }
+            }
+            from = written.end;
         });
+        append(&mut text, source.get(from..));
+        String::from_utf8(text).expect("escapes begin and end between characters")
     }
 
     /// The decoded length in UTF-8 bytes.
     pub(crate) fn utf8_bytes(self) -> usize {
-        let mut bytes = 0;
-        self.each_piece(|plain, escaped| bytes += plain.len() + escaped.map_or(0, char::len_utf8));
+        let mut bytes = self.source_left();
+        self.each_escape(|written, meaning| bytes = bytes + meaning.len_utf8() - written.len());
         bytes
     }
 
-    /// Calls `show` with the plain text before each escape and the escape's character, and finally
-    /// with the remaining text and `None`.
-    #[inline]
-    fn each_piece(self, mut show: impl FnMut(&str, Option<char>)) {
-        let (source, mut from) = (self.rest.as_str(), 0);
+    /// Calls `show` with the range and the character of each escape.
+    #[inline(always)]
+    fn each_escape(self, mut show: impl FnMut(Range<usize>, char)) {
+        let (source, mut end) = (self.rest.as_str(), 0);
         for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
             // This backslash may be part of the previous escape.
-            let Some(plain) = source.get(from..at) else {
+            if at < end {
                 continue;
+            }
+            let (meaning, length) = match source.as_bytes().get(at + 1) {
+                Some(b'"') => ('"', 2),
+                Some(b'n') => ('\n', 2),
+                Some(_) | None => any_escape(source.split_at(at).1),
             };
-            let mut rest = source.split_at(at + 1).1.chars();
-            let escaped = escape(&mut rest).unwrap_or(char::REPLACEMENT_CHARACTER);
-            from = source.len() - rest.as_str().len();
-            show(plain, Some(escaped));
+            end = at + length;
+            show(at..end, meaning);
         }
-        show(source.split_at(from).1, None);
     }
 
     /// Bytes of the source that were not read yet, escapes as written.
@@ -72,6 +91,19 @@ impl Iterator for Unescaped<'_> {
     fn size_hint(&self) -> (usize, Option<usize>) {
         (0, self.rest.size_hint().1)
     }
+}
+
+/// Not inlined, or the compiler would merge the copy of a block with this one of any length.
+#[inline(never)]
+fn append(text: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    text.extend_from_slice(bytes.unwrap_or_default());
+}
+
+/// The character and the length of the escape that a text begins with.
+fn any_escape(text: &str) -> (char, usize) {
+    let mut rest = text.split_at(1).1.chars();
+    let meaning = escape(&mut rest).unwrap_or(char::REPLACEMENT_CHARACTER);
+    (meaning, text.len() - rest.as_str().len())
 }
 
 /// The character of the escape whose backslash was just read.

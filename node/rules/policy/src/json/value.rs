@@ -102,9 +102,7 @@ impl<'d> Value<'d> {
     pub fn as_str(self) -> Option<Cow<'d, str>> {
         let inner = self.string_text()?;
         Some(if self.node.escaped {
-            let mut text = alloc::string::String::new();
-            Unescaped::new(inner).append_to(&mut text);
-            Cow::Owned(text)
+            Cow::Owned(Unescaped::new(inner).into_text())
         } else {
             Cow::Borrowed(inner)
         })

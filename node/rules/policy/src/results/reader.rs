@@ -13,11 +13,13 @@ pub(crate) const LIMITS: ProfileLimits = ProfileLimits {
     ..ProfileLimits::CALL
 };
 
-/// Caches the last message that it parsed, so that inspecting a response does not parse it again.
+/// Keeps the last message that it parsed, so that classifying and inspecting a response share that.
 /// Its buffers grow to the size of the longest message.
 #[derive(Default)]
 pub struct ResultReader {
     last: Option<Json>,
+    /// Whether `last` meets the strict profile.
+    is_strict: bool,
     tape: TapeBuffers,
 }
 
@@ -32,22 +34,29 @@ impl core::fmt::Debug for ResultReader {
 impl ResultReader {
     /// Parses a message. Returns `None` unless it meets the strict profile.
     pub fn read(&mut self, message: &[u8]) -> Option<Value<'_>> {
-        self.last = self.strictly(message).and_then(Result::ok);
+        if !(self.is_strict && self.holds(message)) {
+            self.last = self.strictly(message).and_then(Result::ok);
+            self.is_strict = true;
+        }
         self.last.as_ref().map(Json::root)
     }
 
     /// Parses a message for inspection. Numbers affect no decision there, so any is accepted.
     /// Half an emoji, as JavaScript leaves when it shortens a text, is read as U+FFFD.
     pub(crate) fn inspected(&mut self, message: &[u8]) -> Option<&Json> {
-        let last = self.last.as_ref();
-        if last.is_none_or(|last| last.text().as_bytes() != message) {
+        if !self.holds(message) {
             let read = self.strictly(message)?;
+            self.is_strict = read.is_ok();
             let read = read.or_else(|text| {
                 json::parse_any_numbers(json::without_lone_surrogates(&text), &LIMITS)
             });
             self.last = read.ok();
         }
         self.last.as_ref()
+    }
+
+    fn holds(&self, message: &[u8]) -> bool {
+        self.last.as_ref().is_some_and(|last| last.text().as_bytes() == message)
     }
 
     /// Returns `None` for invalid UTF-8, and the text as the error if the strict profile rejects

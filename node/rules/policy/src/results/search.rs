@@ -87,6 +87,29 @@ impl<'p> RuleSearch<'p> {
     }
 }
 
+/// How many bytes of a message a rule has to examine closely. If none, it does not match.
+pub(super) fn candidate_bytes(rule: &ResultRule, texts: &Texts<'_>) -> usize {
+    let in_text = |text: &str| match &rule.find {
+        Find::Check(_) | Find::Size(_) => 0,
+        Find::Emails(_) => Detector::Emails.candidate_bytes(text),
+        Find::Hidden => Detector::Hidden.candidate_bytes(text),
+        Find::Payment(detector) | Find::Secrets(detector) => detector.candidate_bytes(text),
+        Find::Regex(finder) => usize::from(may_match(finder, text)) * text.len(),
+        Find::Urls(_) => Detector::Urls.candidate_bytes(text),
+    };
+    let keys = texts.keys(!matches!(rule.find, Find::Regex(_)));
+    texts.values.iter().map(|value| &*value.text).chain(keys).map(in_text).sum()
+}
+
+/// False only if the pattern has a DFA, which needs no steps, and that rules a match out.
+fn may_match(finder: &Finder, text: &str) -> bool {
+    let may_match = |text: &str| finder.is_match(text, &mut 0).unwrap_or(true);
+    text.len() > REGEX_TEXT_BYTES || may_match(text) || {
+        let decoded = Decoded::of(text, Encodings::Backslash);
+        decoded.has_escapes() && may_match(&decoded.text)
+    }
+}
+
 /// A match without its last `count` letters and digits.
 fn without_last(text: &str, found: Range<usize>, count: usize) -> Range<usize> {
     let is_kept = |at: &usize| text.as_bytes().get(*at).is_some_and(u8::is_ascii_alphanumeric);

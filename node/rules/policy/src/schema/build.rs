@@ -8,8 +8,6 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::mem;
 
-use regex_automata::util::pool::Pool;
-
 use super::references::References;
 use super::{
     INTEGER, KeywordCheck, NodeIndex, Properties, PropertyName, Schema, UnusableSchemaPart,
@@ -89,7 +87,7 @@ impl Schema {
             + text.len()
             + builder.sources.len() * size_of::<KeywordCheck>();
         let (patterns, unchecked) = (builder.patterns, builder.unchecked);
-        Ok(Self { json, nodes, patterns, unchecked, scratch: Pool::new(String::new) })
+        Ok(Self { json, nodes, patterns, unchecked })
     }
 }
 

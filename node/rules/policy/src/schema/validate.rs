@@ -303,13 +303,7 @@ impl<'s> Validation<'s> {
         self.spend(text.span().len())?;
         let pattern =
             self.schema.patterns.get(pattern).filter(|_| text.span().len() <= REGEX_TEXT_BYTES)?;
-        if let Some(plain) = text.as_plain_str() {
-            return pattern.is_match(plain, &mut self.steps);
-        }
-        let mut plain = self.schema.scratch.get();
-        plain.clear();
-        text.chars()?.append_to(&mut plain);
-        pattern.is_match(&plain, &mut self.steps)
+        pattern.is_match(&text.as_str()?, &mut self.steps)
     }
 
     // Not inlined, to keep the stack frames of the other checks small.
