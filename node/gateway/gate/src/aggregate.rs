@@ -17,6 +17,7 @@ mod servers;
 mod stream;
 mod tool_lists;
 mod tools;
+mod views;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,6 +182,7 @@ pub(crate) async fn end_idle_sessions(gateway: Arc<Gateway>) {
         let now = gateway.clock.moment();
         gateway.sessions.merged.sweep(now);
         gateway.sessions.catalog.sweep(now);
+        gateway.sessions.prepared_lists.sweep(now);
         gateway.replica.read(|state| gateway.sessions.eras.retain(|id| state.server(id).is_some()));
         gateway.health.stopping.run_until_cancelled(servers::end_all(&gateway)).await;
     }

@@ -163,7 +163,7 @@ async fn follow(
     answer: &mut ResponseSender,
 ) -> (Ending, usize) {
     if exchange.forms() != AcceptedFormats::Json {
-        answer.begin(head.reply);
+        answer.begin_with_chunk(head.reply);
     }
     // Boxed, because the future is large and most responses are not streams.
     Box::pin(stream::follow(exchange, body, answer)).await
@@ -330,12 +330,10 @@ fn seal(
     if head.session.is_none() && hello.is_none() {
         return Ok(head.reply);
     }
-    let session = Session {
-        upstream_id: head.session.unwrap_or_default(),
-        protocol: protocol.unwrap_or_default(),
-        cookies: head.cookies,
-        owner: grant.is_served_here().then_some(gateway.sessions.node),
-    };
+    let owner = grant.is_served_here().then_some(gateway.sessions.node);
+    let session =
+        Session::new(head.session.unwrap_or_default(), protocol.unwrap_or_default(), owner)
+            .with_cookies(head.cookies);
     if session.owner.is_some() {
         gateway.sessions.hold(grant.id, &session);
     }

@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 use std::mem;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,10 +20,10 @@ use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels}
 use crate::answer::refusal::RequesterInfo;
 use crate::checks::results::{CheckScope, CheckedMessages, ResultChecker};
 use crate::known::learn::TrustedResponse;
-use crate::limits::INLINE_COST_MAX;
+use crate::limits::{CostlyWork, INLINE_COST_MAX, Party};
 
 /// A larger message is inspected on another thread, because consensus shares this one.
-const INLINE_BYTES_MAX: usize = 16 << 10;
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Without this notice, an agent that edits a file writes the marks back over the real values.
 const REDACTED_NOTICE: &str = "[RESULT REDACTED] The gateway removed text from this result, so it \
@@ -36,7 +36,7 @@ thread_local! {
     static READER: RefCell<ResultReader> = RefCell::default();
 }
 
-/// Classifies a buffered response. If the response is inspected next, it is not parsed again.
+/// Classifies a server's message. The steps that follow without a pause do not parse it again.
 pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
     let usual = (body.len() <= INLINE_BYTES_MAX).then(|| {
         READER.with_borrow_mut(|reader| reader.read(body).and_then(classify_simple_response))
@@ -50,6 +50,14 @@ fn unless_blocked<'m>(came: &'m [u8], delivery: &'m Delivery) -> Option<&'m [u8]
         Delivery::Redacted(rest) => Some(rest.as_bytes()),
         Delivery::Withheld(_) => None,
     }
+}
+
+/// For whom messages are inspected, and with what.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InspectionScope<'a> {
+    pub(crate) checks: CheckScope<'a>,
+    pub(crate) costly: &'a Arc<CostlyWork>,
+    pub(crate) user: Party,
 }
 
 /// Applies response rules and labels to one call's messages, under the policy that admitted it.
@@ -75,6 +83,8 @@ pub(crate) struct Inspector {
     trusted: Option<Mutex<Option<Box<TrustedResponse>>>>,
     /// If a rule names an external check.
     pub(crate) checker: Option<Box<ResultChecker>>,
+    costly: Arc<CostlyWork>,
+    user: Party,
 }
 
 impl Inspector {
@@ -83,7 +93,7 @@ impl Inspector {
         policy: &PolicyStack,
         tool: Option<&str>,
         asker: RequesterInfo,
-        checks: CheckScope<'_>,
+        InspectionScope { checks, costly, user }: InspectionScope<'_>,
     ) -> Option<Self> {
         let inspection = policy.inspection(tool);
         let mut labels = Labels::new();
@@ -100,6 +110,8 @@ impl Inspector {
             found: Mutex::default(),
             trusted: inspection.remembers().then(Mutex::default),
             checker: inspection.has_checks().then(|| Box::new(ResultChecker::new(checks))),
+            costly: Arc::clone(costly),
+            user,
         })
     }
 
@@ -152,11 +164,19 @@ impl Inspector {
         select: fn(Inspection<'_>) -> Option<Inspection<'_>>,
     ) -> Option<FilterOutcome> {
         let inspection = select(self.policy.inspection(self.tool.as_deref()))?;
-        if message.len() <= INLINE_BYTES_MAX && inspection.cost(message.len()) <= INLINE_COST_MAX {
-            return Some(READER.with_borrow_mut(|reader| inspection.examine_in(message, reader)));
+        if message.len() <= INLINE_BYTES_MAX
+            && let Some(examined) = READER.with_borrow_mut(|reader| {
+                inspection.examine_within(message, reader, INLINE_COST_MAX)
+            })
+        {
+            return Some(examined);
         }
+        let turn = Box::pin(self.costly.turn_for_result(self.user)).await;
         let (policy, tool, message) = (self.policy.clone(), self.tool.clone(), message.clone());
-        let examine = move || Some(select(policy.inspection(tool.as_deref()))?.examine(&message));
+        let examine = move || {
+            let _turn = turn;
+            Some(select(policy.inspection(tool.as_deref()))?.examine(&message))
+        };
         tokio::task::spawn_blocking(examine).await.ok().flatten()
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod hello;
 pub(crate) mod list_store;
 pub(crate) mod merged;
 pub(crate) mod pending;
+pub(crate) mod prepared_lists;
 pub(crate) mod resumable;
 pub(crate) mod server_stream;
 pub mod session;
@@ -24,6 +25,7 @@ use crate::sessions::eras::ServerEras;
 use crate::sessions::handshakes::Handshakes;
 use crate::sessions::merged::{MergedSessions, SESSIONS_MAX};
 use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests, RequestKey};
+use crate::sessions::prepared_lists::PreparedLists;
 use crate::sessions::resumable::Owed;
 use crate::sessions::session::{Session, SessionKey};
 use crate::sessions::waiting::WaitingCalls;
@@ -62,6 +64,7 @@ pub struct Sessions {
     pub(crate) merged: MergedSessions,
     /// The servers' lists, for those sessions and for clients without one.
     pub(crate) catalog: Catalog,
+    pub(crate) prepared_lists: PreparedLists,
     pub(crate) eras: ServerEras,
     pub handshakes: Handshakes,
     /// The idle streams.
@@ -82,6 +85,7 @@ impl Sessions {
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),
             merged: MergedSessions::default(),
             catalog: Catalog::new(Arc::clone(&wakeups)),
+            prepared_lists: PreparedLists::default(),
             eras: ServerEras::new(Arc::clone(&wakeups)),
             handshakes: Handshakes::default(),
             wakeups,

@@ -4,8 +4,9 @@
 //! in whichever letter case it appears. The results are JSON strings, as slices of the input.
 
 use std::fmt;
+use std::sync::LazyLock;
 
-use memchr::memmem;
+use memchr::memmem::Finder;
 use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -86,18 +87,18 @@ pub struct ResultLinks<'t> {
 /// A quick test: false if the message certainly has none of these URIs.
 pub fn may_have_any(message: &[u8]) -> bool {
     // Each such key ends in `uri` or `template`, or has an escape.
-    let mut colons = memchr::memchr_iter(b':', message);
-    colons.any(|at| {
-        let key = message.get(..at).unwrap_or_default().trim_ascii_end();
+    static ENDS: LazyLock<[Finder<'_>; 4]> =
+        LazyLock::new(|| [r#"i""#, r#"I""#, r#"e""#, r#"E""#].map(Finder::new));
+    static ESCAPE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r"\u00"));
+    let ends_key = |at: usize| {
+        let (key, rest) = message.split_at(at + 2);
         let ends = |end: &[u8]| {
-            key.len()
-                .checked_sub(end.len())
-                .and_then(|from| key.get(from..))
-                .is_some_and(|it| it.eq_ignore_ascii_case(end))
+            key.split_at(key.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end)
         };
-        ends(b"uri\"") || ends(b"template\"")
-    }) || memmem::find_iter(message, br"\u00")
-        .any(|at| matches!(message.get(at + 4), Some(b'4'..=b'7')))
+        (ends(b"uri\"") || ends(b"template\"")) && rest.trim_ascii_start().starts_with(b":")
+    };
+    ENDS.iter().any(|end| end.find_iter(message).any(ends_key))
+        || ESCAPE.find_iter(message).any(|at| matches!(message.get(at + 4), Some(b'4'..=b'7')))
 }
 
 /// The URIs in a result, and in the result of the task that it describes.

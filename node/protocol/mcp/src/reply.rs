@@ -205,15 +205,13 @@ pub fn quoted(text: &str) -> String {
 /// A result with the given fields. In the modern era it also has a `resultType`, and `ttl_ms` says
 /// how long the client may cache it privately.
 pub fn result(era: Era, id: &Id, members: &str, ttl_ms: Option<u32>) -> JsonReply {
-    let mut all = Vec::from_iter((!members.is_empty()).then(|| members.to_owned()));
+    let mut of_era = String::new();
     if era == Era::Modern {
-        all.push(r#""resultType":"complete""#.to_owned());
-        all.extend(ttl_ms.map(|ttl| format!(r#""ttlMs":{ttl},"cacheScope":"private""#)));
+        of_era.extend((!members.is_empty()).then_some(','));
+        of_era.push_str(r#""resultType":"complete""#);
+        of_era.extend(ttl_ms.map(|ttl| format!(r#","ttlMs":{ttl},"cacheScope":"private""#)));
     }
-    let (id, all) = (id.token(), all.join(","));
-    JsonReply {
-        status: 200,
-        retry_after_s: None,
-        body: format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{{{all}}}}}"#).into_bytes(),
-    }
+    let pieces =
+        [r#"{"jsonrpc":"2.0","id":"#, id.token(), r#","result":{"#, members, &of_era, "}}"];
+    JsonReply { status: 200, retry_after_s: None, body: pieces.concat().into_bytes() }
 }

@@ -192,8 +192,12 @@ pub fn escape_extra_line_breaks(raw: Vec<u8>) -> Vec<u8> {
 }
 
 /// Removes the text of each comment from an event. The empty comments still act as keep-alives.
-pub fn without_comments(raw: &[u8]) -> Vec<u8> {
-    let (mut plain, mut rest) = (Vec::with_capacity(raw.len()), raw);
+pub fn without_comments(raw: Vec<u8>) -> Vec<u8> {
+    let mut line_starts = memchr2_iter(b'\n', b'\r', &raw).map(|end| end + 1).chain([0]);
+    if !line_starts.any(|start| raw.get(start) == Some(&b':')) {
+        return raw;
+    }
+    let (mut plain, mut rest) = (Vec::with_capacity(raw.len()), &*raw);
     while !rest.is_empty() {
         let (line, ending, after) = split_line(rest);
         plain.extend_from_slice(if line.starts_with(b":") { b":" } else { line });
@@ -201,6 +205,16 @@ pub fn without_comments(raw: &[u8]) -> Vec<u8> {
         rest = after;
     }
     plain
+}
+
+/// The data of a text that is one whole event with one `data` line, and at most a name before it.
+pub fn only_data(raw: &[u8]) -> Option<&[u8]> {
+    let (mut line, _, mut rest) = split_line(raw);
+    if let Some((b"event", _)) = field(line) {
+        (line, _, rest) = split_line(rest);
+    }
+    let (name, data) = field(line)?;
+    (name == b"data" && matches!(rest, b"\n" | b"\r\n")).then_some(data)
 }
 
 /// Wraps one of the gateway's own messages in an event.
@@ -290,6 +304,16 @@ fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_whole_event_without_other_lines_has_only_data() {
+        for raw in ["data: 1\n\n", "event: message\r\ndata:1\r\n\r\n"] {
+            assert_eq!(only_data(raw.as_bytes()), Some(&b"1"[..]), "{raw:?}");
+        }
+        for raw in ["data: 1\r\n", "data: 1\ndata: 2\n\n", "id: 1\n\n", "data: 1\n\ndata: 2\n\n"] {
+            assert_eq!(only_data(raw.as_bytes()), None, "{raw:?}");
+        }
+    }
 
     #[test]
     fn characters_that_some_clients_end_lines_at_are_escaped_or_gone() {

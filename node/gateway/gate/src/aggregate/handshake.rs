@@ -49,12 +49,8 @@ pub(super) async fn initialize(
     let described = describe(client).await?;
     let mut greeting = JsonEdits::of(params);
     greeting.change(&["protocolVersion"], |_| quoted(version));
-    let own = Session {
-        cookies: None,
-        upstream_id: Uuid::now_v7().to_string(),
-        protocol: version.to_owned(),
-        owner: Some(gateway.sessions.node),
-    };
+    let own =
+        Session::new(Uuid::now_v7().to_string(), version.to_owned(), Some(gateway.sessions.node));
     let hello = ClientHello::of(message);
     let id =
         gateway.sessions.key.seal((&own, gateway.sealable(Some(&hello))), whole.id, whole.server);

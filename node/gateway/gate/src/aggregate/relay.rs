@@ -1,13 +1,13 @@
 //! Rewrites one server's messages, so that a client of the aggregate endpoint can tell the servers
 //! apart.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use memchr::memmem;
+use memchr::memmem::Finder;
 use smol_str::SmolStr;
 
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
@@ -106,16 +106,16 @@ impl PartRelay {
         }
     }
 
-    fn event(&self, event: &Event) -> Option<Vec<u8>> {
-        let data = event.data.as_deref().filter(|data| !data.is_empty());
+    fn event(&self, event: Event) -> Option<Vec<u8>> {
+        let data = event.data.as_deref().filter(|data| !data.is_empty() && !self.passes(data));
         let edited = match data.map(str::from_utf8) {
             Some(Ok(text)) => Some(self.message(text)?).filter(|edits| !edits.is_empty()),
             Some(Err(_)) | None => None,
         };
         let edited = edited.map(|edits| {
-            sse::escape_extra_line_breaks(sse::with_data(event, edits.finish().as_bytes()))
+            sse::escape_extra_line_breaks(sse::with_data(&event, edits.finish().as_bytes()))
         });
-        let raw = edited.unwrap_or_else(|| event.raw.clone());
+        let raw = edited.unwrap_or(event.raw);
         if event.id.is_none() && self.merged.is_none() {
             return Some(raw);
         }
@@ -274,11 +274,17 @@ impl PartRelay {
         is_gone.then_some("this server was removed from the grant")
     }
 
-    /// Whether a response may need rewriting. Most do not, and are not parsed again.
+    /// Whether an event's message certainly stays as it is.
+    fn passes(&self, data: &[u8]) -> bool {
+        self.merged.is_none() && !self.may_change(data)
+    }
+
+    /// Whether a message may need rewriting. Most responses do not, and are not parsed again.
     fn may_change(&self, body: &[u8]) -> bool {
+        static KEYS: LazyLock<[Finder<'_>; 3]> =
+            LazyLock::new(|| [r#""error""#, r#""inputRequests""#, r#""method""#].map(Finder::new));
         self.bridged.is_some()
-            || memmem::find(body, br#""error""#).is_some()
-            || memmem::find(body, br#""inputRequests""#).is_some()
+            || KEYS.iter().any(|key| key.find(body).is_some())
             || may_have_any(body)
     }
 }
@@ -286,8 +292,12 @@ impl PartRelay {
 impl AggregateResponseFilter for PartRelay {
     fn events(&self, raw: &[u8]) -> Bytes {
         let events = Splitter::new(usize::MAX).push(raw).unwrap_or_default();
-        let edited = events.iter().filter_map(|event| self.event(event));
-        edited.collect::<Vec<_>>().concat().into()
+        let edited = events.into_iter().filter_map(|event| self.event(event));
+        let joined = edited.reduce(|mut all, event| {
+            all.extend(event);
+            all
+        });
+        joined.unwrap_or_default().into()
     }
 
     fn end(&self, mut reply: Reply, has_begun: bool) -> Reply {
@@ -301,6 +311,9 @@ impl AggregateResponseFilter for PartRelay {
             };
         }
         if has_begun || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
+            if sse::only_data(&reply.body).is_some_and(|data| self.passes(data)) {
+                return reply;
+            }
             let mut events = self.events(&reply.body);
             // This client cannot resume a stream that its server has broken off.
             if let Some(id) =

@@ -2,19 +2,19 @@
 
 use serde_json::json;
 
-use tollbook_mcp::edit::{self, JsonEdits, quoted};
-use tollbook_mcp::links::pages_of;
+use tollbook_mcp::edit::{self, quoted};
 use tollbook_mcp::reply;
 use tollbook_mcp::search::{SearchedTool, ToolRanking, rank};
 use tollbook_policy::json::Value;
 
 use super::client::AggregateClient;
-use super::tool_lists::{self, ServerView, ShownTool};
-use super::{apps, links};
+use super::tool_lists;
+use super::views::{self, ServerView, ToolSelection};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::Reply;
 use crate::grants::GrantPart;
 use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
+use crate::sessions::prepared_lists::ShownTool;
 
 pub(super) const FIND: &str = "tools_find";
 pub(super) const CALL: &str = "tools_call";
@@ -70,16 +70,6 @@ pub(super) fn definitions(parts: &[GrantPart]) -> [(String, String); 2] {
     [(CALL, call), (FIND, find)].map(|(name, tool)| (name.to_owned(), tool.to_string()))
 }
 
-/// A tool's definition with the name and the page that the client sees.
-pub(super) fn renamed(prefix: &str, tool: &ShownTool) -> String {
-    let mut edits = JsonEdits::of(&tool.text.json);
-    edits.change(&["name"], |_| quoted(&tool.name));
-    for page in pages_of(&tool.text.json) {
-        links::qualify(&mut edits, prefix, page);
-    }
-    edits.finish()
-}
-
 /// A tool's name, description and input schema: all that a model needs to call it.
 fn brief(tool: &ShownTool) -> String {
     let [description, schema] = ["description", "inputSchema"].map(|key| {
@@ -120,17 +110,19 @@ pub(super) async fn find(
     let parts = client.check_active()?;
     client.gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
-    let (views, left_out) = tool_lists::views(client, parts, known, apps::is_for_model).await?;
+    let (views, left_out) = views::views(client, parts, known, ToolSelection::ForModel).await?;
     let turn = client.gateway.places.lists.acquire().await;
     let ranked = tokio::task::spawn_blocking(move || (ranking(&views, &query), views)).await;
     let (ranking, views) = ranked.map_err(|_panicked| Refusal::ListUnreadable)?;
     drop(turn);
-    let all: Vec<_> =
-        views.iter().flat_map(|view| view.tools.iter().map(move |tool| (view, tool))).collect();
+    let all: Vec<_> = views
+        .iter()
+        .flat_map(|view| view.shown.tools.iter().map(move |tool| (view, tool)))
+        .collect();
     let mut found: Vec<_> =
         ranking.order.iter().take(limit + MORE_NAMES).filter_map(|at| all.get(*at)).collect();
     let named = views.iter().filter(|view| found.iter().any(|(of, _)| std::ptr::eq(*of, *view)));
-    let recorded = tool_lists::record(client, named.collect()).await?;
+    let recorded = views::record(client, named.collect()).await?;
     found.retain(|(view, _)| recorded.iter().any(|it| std::ptr::eq(*it, *view)));
     let tools = fitting(found.iter().map(|(_, tool)| *tool), limit);
     let more: Vec<&str> = found.iter().skip(tools.len()).map(|(_, tool)| &*tool.name).collect();
@@ -153,7 +145,7 @@ pub(super) async fn find(
 
 fn ranking(views: &[ServerView], query: &str) -> ToolRanking {
     let tools = views.iter().flat_map(|view| {
-        view.tools.iter().map(|tool| SearchedTool {
+        view.shown.tools.iter().map(|tool| SearchedTool {
             name: &tool.name,
             prefix: &view.part.prefix,
             words: tool.text.words(),

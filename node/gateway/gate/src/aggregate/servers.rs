@@ -270,7 +270,11 @@ async fn initialize(
     // An `initialize` within a session tells the lifecycle that the new process replaces another.
     let is_restart = grant.is_served_here() && session.state.lock().has_lost_servers;
     let former = is_restart.then(|| OpenedSession {
-        session: Some(Session { upstream_id: Uuid::new_v4().to_string(), ..session.own.clone() }),
+        session: Some(Session::new(
+            Uuid::new_v4().to_string(),
+            session.own.protocol.clone(),
+            session.own.owner,
+        )),
         version: None,
         has_logging: false,
     });
@@ -325,7 +329,7 @@ fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSessi
         let protocol = SHARED_VERSION.name().to_owned();
         let greeting =
             json!({"protocolVersion": protocol, "capabilities": {}, "clientInfo": own_info()});
-        let own = Session { upstream_id: id.clone(), protocol, owner: None, cookies: None };
+        let own = Session::new(id.clone(), protocol, None);
         all.insert(ClientSession::new(client.whole.id, own, greeting.to_string(), now))
     })
 }

@@ -1,4 +1,4 @@
-//! Fills the catalog, and finds the tools in it that a client may see now.
+//! Fills the catalog with the tool lists that a client needs.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -10,19 +10,14 @@ use bytes::Bytes;
 use http::HeaderValue;
 use sha2::{Digest as _, Sha256};
 
-use tollbook_mcp::names::{hash_in, name_hash, shown_name};
+use tollbook_mcp::names::name_hash;
 use tollbook_mcp::{ClientCapabilities, Era};
-use tollbook_policy::PolicyStack;
-use tollbook_state::command::GrantId;
-use tollbook_state::{State, ToolState, Topic};
+use tollbook_state::{State, Topic};
 
 use super::client::AggregateClient;
 use super::servers;
-use crate::answer::refusal::Refusal;
-use crate::decide::policies::own_digest;
 use crate::gateway::Gateway;
 use crate::grants::{self, GrantPart};
-use crate::record::ledger::Listed;
 use crate::sessions::catalog::{Catalog, CatalogKey, KnownList, ListFailure, ListPlan};
 use crate::sessions::list_store::{CatalogTool, ServerList, ToolText};
 use crate::sessions::session::Session;
@@ -231,143 +226,13 @@ fn stored(surveyed: PolledToolList) -> ServerList {
     }
 }
 
-fn array_hash<'t>(definitions: impl Iterator<Item = &'t ToolText>) -> [u8; 32] {
+pub(super) fn array_hash<'t>(definitions: impl Iterator<Item = &'t ToolText>) -> [u8; 32] {
     let mut hash = Sha256::new_with_prefix("[");
     for (at, text) in definitions.enumerate() {
         hash.update(if at > 0 { "," } else { "" });
         hash.update(&text.json);
     }
     hash.chain_update("]").finalize().into()
-}
-
-/// One tool that a client can see. Its definition still has the server's own name for it.
-#[derive(Debug)]
-pub(super) struct ShownTool {
-    pub(super) name: String,
-    pub(super) text: Arc<ToolText>,
-}
-
-/// The tools of one server that a client can see.
-#[derive(Debug)]
-pub(super) struct ServerView {
-    pub(super) part: GrantPart,
-    pub(super) tools: Vec<ShownTool>,
-    /// For the audit log.
-    pub(super) listed: Listed,
-}
-
-/// The views of the servers that have a list, and those that are left out, with the reason.
-/// `is_wanted` selects tools by their definitions.
-pub(super) async fn views(
-    client: &AggregateClient,
-    parts: Vec<GrantPart>,
-    known: Vec<KnownList>,
-    is_wanted: fn(&str) -> bool,
-) -> Result<(Vec<ServerView>, Vec<(GrantPart, &'static str)>), Refusal> {
-    let (mut lists, mut left_out) = (Vec::new(), Vec::new());
-    for (part, known) in parts.into_iter().zip(known) {
-        let active_policy = client.gateway.policies.active_policy(&part.grant).await;
-        match (active_policy, known.list) {
-            (Ok(None), _) => {}
-            (Err(_), _) => left_out.push((part, "policy")),
-            (_, None) if part.grant.is_locked(&client.gateway.replica, None) => {
-                left_out.push((part, "locked"));
-            }
-            (_, None) => left_out.push((part, known.failure.map_or("slow", |it| it.label))),
-            (_, Some((list, _))) if list.era > client.era() => {
-                left_out.push((part, "client_too_old"));
-            }
-            (Ok(Some(policy)), Some((list, _))) => lists.push((part, policy, list)),
-        }
-    }
-    let (turn, replica) =
-        (client.gateway.places.lists.acquire().await, client.gateway.replica.clone());
-    let views = tokio::task::spawn_blocking(move || {
-        let views = lists.into_iter().map(|(part, policy, list)| {
-            let mut accepted = replica.read(|state| accepted(state, &part, &policy, &list));
-            accepted.retain(|(_, text)| is_wanted(&text.json));
-            view(part, &policy, &list, accepted)
-        });
-        views.collect()
-    });
-    let views = views.await.map_err(|_panicked| Refusal::ListUnreadable)?;
-    drop(turn);
-    Ok((views, left_out))
-}
-
-/// The tools that neither the policy hides nor pinning quarantines, as of now.
-fn accepted<'l>(
-    state: &State,
-    part: &GrantPart,
-    policy: &PolicyStack,
-    list: &'l ServerList,
-) -> Vec<(&'l str, Arc<ToolText>)> {
-    let (server, grant): (_, GrantId) = (part.grant.server, part.grant.id);
-    let shown = list.tools.iter().filter(|tool| policy.shows(&tool.name));
-    // A newer list than the cached one may have changed a tool.
-    let shown = shown.filter(|tool| !state.pin_for(server, &tool.name, &grant).0.is_held());
-    let texts = shown.filter_map(|tool| {
-        let text = match state.standing(server, state.tool(server, &tool.name), Some(tool.pin)) {
-            (ToolState::Accepted, _) => Arc::clone(&tool.text),
-            (ToolState::Reworded, accepted) => ToolText::new(accepted?.text.clone()?),
-            (ToolState::New | ToolState::Changed | ToolState::Unlisted, _) => return None,
-        };
-        Some((&*tool.name, text))
-    });
-    texts.collect()
-}
-
-fn view(
-    part: GrantPart,
-    policy: &PolicyStack,
-    list: &ServerList,
-    accepted: Vec<(&str, Arc<ToolText>)>,
-) -> ServerView {
-    let tools = accepted.into_iter().filter_map(|(own, text)| {
-        let name = shown_name(&part.prefix, own);
-        // Hide tools whose shown names collide, because a call could mean either of them.
-        let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
-            || hash_in(&name).is_none()
-                && list.tools.iter().filter(|it| it.name == own).count() == 1;
-        let rules = policy.inspection(Some(own));
-        let edited = rules.changes_listed().then(|| rules.listed_tool(&text.json));
-        let text = edited.flatten().map_or(text, ToolText::new);
-        is_unique.then_some(ShownTool { name, text })
-    });
-    let tools: Vec<ShownTool> = tools.collect();
-    let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
-    let listed = Listed {
-        policy: Some(own_digest(policy)),
-        offered: count(list.tools.len()),
-        shown: count(tools.len()),
-        // A cached list is not evidence of what the server offers now.
-        is_whole: false,
-        offered_hash: list.hash,
-        shown_hash: array_hash(tools.iter().map(|tool| &*tool.text)),
-    };
-    ServerView { part, tools, listed }
-}
-
-/// Commits a `list` record for each view, and drops those whose part has changed meanwhile.
-pub(super) async fn record<'v>(
-    client: &AggregateClient,
-    views: Vec<&'v ServerView>,
-) -> Result<Vec<&'v ServerView>, Refusal> {
-    let ledger = &client.gateway.ledger;
-    let records = views.iter().map(|view| ledger.record_list(&view.part.grant, &view.listed));
-    let results = futures_util::future::join_all(records.collect::<Vec<_>>()).await;
-    client.check_active()?;
-    let mut recorded = Vec::new();
-    for (view, result) in views.into_iter().zip(results) {
-        match result {
-            Ok(()) => recorded.push(view),
-            Err(Refusal::Stale | Refusal::Unauthenticated(_)) => {
-                client.gateway.sessions.catalog.count_left_out(view.part.grant.server, "stale");
-            }
-            Err(refusal) => return Err(refusal),
-        }
-    }
-    Ok(recorded)
 }
 
 /// A digest of the grant's servers and policies. With `known`, it also covers everything else that

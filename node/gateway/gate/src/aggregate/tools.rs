@@ -14,6 +14,7 @@ use tollbook_policy::ToolDefinition;
 
 use super::client::{AggregateClient, Rewritten, invalid};
 use super::search::{self, CALL, FIND};
+use super::views::{self, ServerView, ToolSelection};
 use super::{apps, servers, tool_lists};
 use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
@@ -38,19 +39,18 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     {
         return Err(invalid("this list has only one page, so it takes no cursor"));
     }
-    let mut tools =
-        if client.is_searching { search::definitions(&parts).into() } else { Vec::new() };
+    let mut own = if client.is_searching { search::definitions(&parts).into() } else { Vec::new() };
     if !client.lists_tools() {
-        return Ok(listed(client, tools, 0));
+        return Ok(listed(client, &own, &[], 0));
     }
     gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
     let digest = tool_lists::digest(gateway, &parts, &known);
-    let is_wanted = if client.is_searching { apps::is_of_app } else { |_: &str| true };
-    let (mut views, mut left_out) = tool_lists::views(client, parts, known, is_wanted).await?;
+    let selection = if client.is_searching { ToolSelection::OfApps } else { ToolSelection::All };
+    let (mut views, mut left_out) = views::views(client, parts, known, selection).await?;
     // If the response would be too large, leave out the largest lists.
-    let bytes = |view: &tool_lists::ServerView| -> usize {
-        view.tools.iter().map(|tool| tool.text.json.len() + tool.name.len()).sum()
+    let bytes = |view: &ServerView| -> usize {
+        view.shown.tools.iter().map(|tool| tool.text.json.len() + tool.name.len()).sum()
     };
     views.sort_by_cached_key(bytes);
     let mut total = 0;
@@ -59,18 +59,11 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         total > gateway.limits.reply_bytes
     });
     left_out.extend(too_large.map(|view| (view.part, "too_large")));
-    let recorded = tool_lists::record(client, views.iter().collect()).await?;
+    let recorded = views::record(client, views.iter().collect()).await?;
     let is_whole = left_out.is_empty() && recorded.len() == views.len();
-    for view in &recorded {
-        tools.extend(
-            view.tools
-                .iter()
-                .map(|tool| (tool.name.clone(), search::renamed(&view.part.prefix, tool))),
-        );
-    }
     for (part, reason) in &left_out {
         gateway.sessions.catalog.count_left_out(part.grant.server, reason);
-        tools.extend((*reason == "no_token" && !client.is_searching).then(|| connect_tool(part)));
+        own.extend((*reason == "no_token" && !client.is_searching).then(|| connect_tool(part)));
     }
     if let Some(session) = &client.session {
         let mut state = session.state.lock();
@@ -80,14 +73,23 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
         }
     }
     let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis()).ok().filter(|_| is_whole);
-    Ok(listed(client, tools, ttl_ms.unwrap_or(0)))
+    Ok(listed(client, &own, &recorded, ttl_ms.unwrap_or(0)))
 }
 
-/// `tools` has each tool's name and definition.
-fn listed(client: &AggregateClient, mut tools: Vec<(String, String)>, ttl_ms: u32) -> Reply {
+/// `own` has the name and definition of each tool of the gateway itself.
+fn listed(
+    client: &AggregateClient,
+    own: &[(String, String)],
+    views: &[&ServerView],
+    ttl_ms: u32,
+) -> Reply {
+    let of_servers = views.iter().flat_map(|view| &view.shown.tools);
+    let of_servers = of_servers.map(|tool| (&tool.name, &tool.renamed));
+    let mut tools = Vec::from_iter(own.iter().map(|(name, json)| (name, json)).chain(of_servers));
     tools.sort_unstable();
-    let tools: Vec<&str> = tools.iter().map(|(_, json)| &**json).collect();
-    client.result(&format!(r#""tools":[{}]"#, tools.join(",")), Some(ttl_ms))
+    let separated = tools.iter().flat_map(|(_, json)| [",", json.as_str()]).skip(1);
+    let pieces = Vec::from_iter([r#""tools":["#].into_iter().chain(separated).chain(["]"]));
+    client.result(&pieces.concat(), Some(ttl_ms))
 }
 
 fn connect_tool(part: &GrantPart) -> (String, String) {

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep};
 
 use tollbook_base::clock::Moment;
+use tollbook_base::timeout::timeout;
 use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::sse::{escape_extra_line_breaks, frame};
 use tollbook_state::command::CallId;
@@ -32,6 +33,10 @@ const CHUNKS: usize = 16;
 /// After this much idle time an event stream gets a comment, which clients ignore. Proxies and
 /// firewalls close connections that are idle for a minute or so.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
+
+/// How long the head of a call's stream waits for the first event. Most streams have only the
+/// response, and then need one write and no task of their own.
+const HEAD_WAIT: Duration = Duration::from_millis(200);
 
 /// The response to one request.
 #[derive(Debug)]
@@ -122,6 +127,8 @@ struct ReplyStart {
     /// The chunks that follow, if the response is a stream.
     chunks: Option<mpsc::Receiver<Bytes>>,
     pause: Option<Duration>,
+    /// Whether the head waits for the first chunk.
+    awaits_chunk: bool,
 }
 
 impl ResponseSender {
@@ -146,6 +153,15 @@ impl ResponseSender {
     /// Begins a streamed response with the status and headers of `reply`. `finish` then ignores the
     /// status and headers that it gets, and sends only the body, as the end of the stream.
     pub(crate) fn begin(&mut self, reply: Reply) {
+        self.start_stream(reply, false);
+    }
+
+    /// Like `begin`, but if a chunk follows soon, the client gets both together.
+    pub(crate) fn begin_with_chunk(&mut self, reply: Reply) {
+        self.start_stream(reply, true);
+    }
+
+    fn start_stream(&mut self, reply: Reply, awaits_chunk: bool) {
         if self.begun() {
             return;
         }
@@ -154,7 +170,7 @@ impl ResponseSender {
         if let AnswerState::Awaited(head) = before {
             // An error only means that the client is gone, which does not stop the call.
             let chunks = Some(chunks);
-            drop(head.into_inner().send(ReplyStart { reply, chunks, pause: None }));
+            drop(head.into_inner().send(ReplyStart { reply, chunks, pause: None, awaits_chunk }));
         }
     }
 
@@ -213,7 +229,9 @@ impl ResponseSender {
         }
         match self.state {
             AnswerState::Awaited(head) => {
-                drop(head.into_inner().send(ReplyStart { reply, chunks: None, pause: self.pause }));
+                let start =
+                    ReplyStart { reply, chunks: None, pause: self.pause, awaits_chunk: false };
+                drop(head.into_inner().send(start));
             }
             AnswerState::Begun(_) if reply.body.is_empty() => {}
             AnswerState::Begun(chunks) => drop(chunks.send(reply.body).await),
@@ -224,14 +242,20 @@ impl ResponseSender {
 impl Pending {
     /// Waits for the response headers. `None` if the call panicked before it responded.
     pub(crate) async fn response(self) -> Option<Response<AnswerBody>> {
-        let ReplyStart { reply, chunks, pause } = self.0.await.ok()?;
+        let ReplyStart { mut reply, mut chunks, pause, awaits_chunk } = self.0.await.ok()?;
         if let Some(pause) = pause {
             Box::pin(sleep(pause)).await;
         }
+        if let Some(stream) = chunks.as_mut().filter(|_| awaits_chunk)
+            && let Ok(first) = Box::pin(timeout(HEAD_WAIT, stream.recv())).await
+        {
+            reply.body = first.unwrap_or_default();
+            chunks.take_if(|stream| stream.is_closed() && stream.is_empty());
+        }
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let mut response = Response::new(AnswerBody {
+            signs: (chunks.is_some() && is_events).then(|| KeepAliveTimer::after(&reply.body)),
             whole: Some(reply.body).filter(|body| !body.is_empty()),
-            signs: (chunks.is_some() && is_events).then(KeepAliveTimer::new),
             chunks,
         });
         *response.status_mut() = reply.status;
@@ -259,13 +283,15 @@ struct KeepAliveTimer {
 }
 
 impl KeepAliveTimer {
-    fn new() -> Self {
-        Self {
+    fn after(written: &[u8]) -> Self {
+        let mut timer = Self {
             due: Box::pin(sleep(KEEP_ALIVE_EVERY)),
             written: Instant::now(),
             // Start as if an event had just ended.
             end: *b"\n\n\n",
-        }
+        };
+        timer.note(written);
+        timer
     }
 
     fn note(&mut self, bytes: &[u8]) {
@@ -396,6 +422,22 @@ mod tests {
         assert_eq!(next(&mut body).await, "data: ha");
         let silent = tokio::time::timeout(KEEP_ALIVE_EVERY * 3, next(&mut body)).await;
         assert!(silent.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_ends_soon_is_one_body_and_a_silent_one_still_gets_its_head() {
+        let (mut answer, pending) = ResponseSender::pair();
+        answer.begin_with_chunk(Reply::empty(StatusCode::OK));
+        answer.finish(Reply::empty(StatusCode::OK).body("data: 1\n\n")).await;
+        let body = pending.response().await.expect("it has begun").into_body();
+        assert_eq!(body.size_hint().exact(), Some(9));
+
+        let ((mut answer, pending), began) = (ResponseSender::pair(), Instant::now());
+        answer.begin_with_chunk(Reply::empty(StatusCode::OK));
+        let mut body = pending.response().await.expect("it has begun").into_body();
+        assert_eq!(began.elapsed(), HEAD_WAIT);
+        assert!(answer.chunk("data: 1\n\n".into()).await);
+        assert_eq!(next(&mut body).await, "data: 1\n\n");
     }
 
     #[tokio::test(start_paused = true)]

@@ -34,9 +34,9 @@ use crate::decide::shadow;
 use crate::decide::tools::{CompiledTools, PinnedTool};
 use crate::grants::Grant;
 use crate::health::Health;
-use crate::inspect::Inspector;
+use crate::inspect::{InspectionScope, Inspector};
 use crate::known::ValueKeys;
-use crate::limits::CostlyWork;
+use crate::limits::{CostlyWork, INLINE_COST_MAX};
 
 /// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
@@ -86,7 +86,7 @@ pub(crate) struct Policies {
     /// Serializes compilation, so that concurrent calls under a new policy compile it only once.
     compiling: tokio::sync::Mutex<()>,
     tools: CompiledTools,
-    pub(super) costly: CostlyWork,
+    pub(super) costly: Arc<CostlyWork>,
 }
 
 impl BatchDecision {
@@ -205,7 +205,7 @@ impl Policies {
             health,
             compiled: Mutex::default(),
             tools: CompiledTools::default(),
-            costly: CostlyWork::new(),
+            costly: Arc::new(CostlyWork::new()),
             compiling: tokio::sync::Mutex::default(),
         }
     }
@@ -257,9 +257,7 @@ impl Policies {
                     let ids = (grant.server, grant.id);
                     let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
                     let pinned = pinned.await?;
-                    // The calls of a batch are evaluated without a pause between them.
-                    let bytes = tool.arguments.map_or(0, |all| all.raw().len()) * calls.len();
-                    let cost = both.map(|rules| rules.call_cost(&tool.name, bytes)).sum();
+                    let cost = both.map(|rules| cost_of(rules, tool, calls.len())).sum();
                     let turn =
                         self.costly.turn(grant.party, cost, within).await.ok_or(Refusal::Busy)?;
                     turn.run(|| {
@@ -280,7 +278,7 @@ impl Policies {
                 let tool = tool.as_ref().map(|tool| &*tool.name);
                 decided.inspect(
                     at,
-                    inspector(policy, call, tool, self.check_scope(grant, Some(call))),
+                    inspector(policy, call, tool, self.inspection_scope(grant, Some(call))),
                 );
             }
         }
@@ -317,7 +315,7 @@ impl Policies {
                         &policy,
                         origin.tool.as_deref(),
                         call.asker(),
-                        self.check_scope(grant, Some(call)),
+                        self.inspection_scope(grant, Some(call)),
                     ),
                 );
             }
@@ -348,8 +346,13 @@ impl Policies {
         })
     }
 
-    pub(crate) fn check_scope(&self, grant: &Grant, call: Option<&Call>) -> CheckScope<'_> {
-        CheckScope { client: &self.checks, grant: grant.id, call: call.map(Call::id) }
+    pub(crate) fn inspection_scope(
+        &self,
+        grant: &Grant,
+        call: Option<&Call>,
+    ) -> InspectionScope<'_> {
+        let checks = CheckScope { client: &self.checks, grant: grant.id, call: call.map(Call::id) };
+        InspectionScope { checks, costly: &self.costly, user: grant.party }
     }
 
     /// Whether any active policy captures calls, regardless of the cluster's setting.
@@ -483,6 +486,18 @@ pub(crate) fn own_digest(stack: &PolicyStack) -> PolicyDigest {
     PolicyDigest(stack.own().digest())
 }
 
+/// The estimated time to evaluate a call, if all calls of its batch are like it. They are evaluated
+/// without a pause between them.
+fn cost_of(policy: &PolicyStack, tool: &ToolCall<'_>, calls: usize) -> Duration {
+    match tool.arguments {
+        Some(arguments) if calls == 1 => {
+            policy.scanned_call_cost(&tool.name, arguments, INLINE_COST_MAX)
+        }
+        Some(arguments) => policy.call_cost(&tool.name, arguments.raw().len() * calls),
+        None => Duration::ZERO,
+    }
+}
+
 fn evaluate_tool(
     policy: Option<&PolicyStack>,
     call: &Call,
@@ -513,12 +528,12 @@ fn inspector(
     policy: &PolicyStack,
     call: &Call,
     tool: Option<&str>,
-    checks: CheckScope<'_>,
+    scope: InspectionScope<'_>,
 ) -> Option<Inspector> {
     if call.kind() == CallKind::Listen {
         return None;
     }
-    let mut inspector = Inspector::new(policy, tool, call.asker(), checks)?;
+    let mut inspector = Inspector::new(policy, tool, call.asker(), scope)?;
     inspector.answers_tool = tool.is_some();
     // Clients request lists automatically, and an empty list must not give their user a label.
     inspector.is_prepaid =

@@ -191,7 +191,7 @@ async fn follow(
 
 /// Filters an event for a client whose policy does not allow `subscriptions/listen`.
 fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event> {
-    event.raw = without_comments(&event.raw);
+    event.raw = without_comments(event.raw);
     let Some(ServerMessage::Notification { method }) = event.data.as_deref().map(inspect) else {
         return Some(event);
     };

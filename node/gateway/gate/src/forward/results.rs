@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 
-use tollbook_mcp::inspect::{ServerMessage, inspect};
+use tollbook_mcp::inspect::ServerMessage;
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, with_data, without_comments};
 use tollbook_mcp::{Id, without_blocked_extensions};
@@ -20,7 +20,7 @@ use crate::answer::reply::ResponseSender;
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::{Committer, ReplyEvidence};
 use crate::gateway::Gateway;
-use crate::inspect::Inspector;
+use crate::inspect::{Inspector, read_reply};
 use crate::record::ledger::{Admitted, IssuedHandles};
 
 /// A response as its client receives it.
@@ -47,24 +47,26 @@ impl Forwarded {
         };
         let is_event =
             answer.begun() || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
-        let event = is_event.then(|| only_event(&reply.body));
-        let came = match &event {
+        let mut event = is_event.then(|| only_event(&reply.body));
+        let came = match &mut event {
             None => std::mem::take(&mut reply.body),
-            Some(Some(event)) => event.data.clone().unwrap_or_default().into(),
+            Some(Some(event)) => event.data.take().unwrap_or_default().into(),
             Some(None) => {
                 return self.reply =
                     Err(Refusal::Unanswered(UpstreamFailure::unreadable("a malformed event")));
             }
         };
         let (key, position) = (admitted.committer(), admitted.position());
-        let delivered = deliver(gateway, inspector, came, key.as_ref(), position.as_ref()).await;
+        let delivered =
+            deliver(gateway, inspector, came.clone(), key.as_ref(), position.as_ref()).await;
         self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
             let task = self.outcome.handed.task;
             self.outcome.handed = IssuedHandles { task, ..IssuedHandles::default() };
         }
         reply.body = match event.flatten() {
-            Some(event) => holding(event, delivered.message.into()).raw.into(),
+            Some(event) if delivered.message == came => event.raw.into(),
+            Some(event) => escape_extra_line_breaks(with_data(&event, &delivered.message)).into(),
             None => delivered.message,
         };
     }
@@ -132,16 +134,16 @@ impl Exchange<'_> {
 
     async fn inspect_all(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
         let of_all = self.policy().filter(|_| self.inspector.is_none());
-        let checks = self.gateway.policies.check_scope(self.grant, None);
+        let scope = self.gateway.policies.inspection_scope(self.grant, None);
         let of_all =
-            of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD, checks));
+            of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD, scope));
         let inspector = self.inspector.as_deref().or(of_all.as_ref());
         let mut evaluated = Vec::with_capacity(events.len());
         for mut event in events {
             if inspector.is_some() {
-                event.raw = without_comments(&event.raw);
+                event.raw = without_comments(event.raw);
             }
-            let (method, id) = match event.data.as_deref().map(inspect) {
+            let (method, id) = match event.data.as_deref().map(read_reply) {
                 Some(ServerMessage::Notification { method }) if !is_task_notification(&method) => {
                     (method, None)
                 }

@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::Era;
-use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{Event, Splitter, SseError, escape_extra_line_breaks};
 use tollbook_upstream::ReplyBody;
@@ -19,6 +19,7 @@ use super::tasks;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
+use crate::inspect::read_reply;
 
 /// The notification by which a server reports progress.
 const PROGRESS: &str = "notifications/progress";
@@ -315,7 +316,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
         tracing::warn!(server, limit, "dropped {what} larger than `limits.event_bytes`");
         EventAction::Drop
     };
-    match inspect(data) {
+    match read_reply(data) {
         ServerMessage::Notification { method } if fits && is_task_notification(&method) => {
             EventAction::Task(event)
         }

@@ -51,6 +51,11 @@ impl CostlyWork {
         Some(WorkTurn(Some(permits)))
     }
 
+    /// Waits for a turn for as long as it takes. A call that has run cannot be rejected any more.
+    pub(crate) async fn turn_for_result(&self, user: Party) -> WorkTurn {
+        WorkTurn(self.permits(user).await)
+    }
+
     async fn permits(&self, user: Party) -> Option<[OwnedSemaphorePermit; 2]> {
         // The user's own turn comes first, so that a flood waits outside the shared queue.
         let own = self.turns_of(user).acquire_owned().await.ok()?;

@@ -367,7 +367,7 @@ mod tests {
         let start = Clock::default().moment();
         let [listening, used, unused] = [1, 2, 3].map(|number: u8| {
             let upstream_id = "id".to_owned();
-            let own = Session { upstream_id, protocol: String::new(), owner: None, cookies: None };
+            let own = Session::new(upstream_id, String::new(), None);
             let now = start.after(Duration::from_secs(number.into()));
             sessions.insert(ClientSession::new(GrantId([number; 12]), own, "{}".into(), now))
         });
@@ -388,7 +388,7 @@ mod tests {
         let now = Clock::default().moment();
         let open = |grant: u8| {
             let upstream_id = SHARED_PREFIX.to_owned();
-            let own = Session { upstream_id, protocol: String::new(), owner: None, cookies: None };
+            let own = Session::new(upstream_id, String::new(), None);
             sessions.insert(ClientSession::new(GrantId([grant; 12]), own, String::new(), now))
         };
         open(1).state.lock().has_lost_servers = true;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -44,8 +43,8 @@ pub(crate) struct ResumableCall {
     pub(crate) inspector: Option<Arc<Inspector>>,
     /// The tool that was called, for locks.
     pub(crate) tool: Option<smol_str::SmolStr>,
-    /// SHA-256 of the response as the server wrote it.
-    answer: OnceLock<[u8; 32]>,
+    /// The hash of the response as the server wrote it.
+    answer: OnceLock<blake3::Hash>,
     standing: watch::Sender<RecordedEnd>,
     /// Cancels the exchange that currently reads the call's stream. A client has one stream at a
     /// time, and many servers reject a second one.
@@ -159,15 +158,18 @@ impl ResumableCall {
         });
     }
 
-    /// Remembers the response that arrived on the call's own stream.
-    pub(crate) fn answered(&self, answer: &[u8]) {
-        self.answer.get_or_init(|| Sha256::digest(answer).into());
+    /// Remembers the response that arrived on the call's own stream. Until an event's ID is noted,
+    /// only the stream's reader has the call, and nobody can ask for the response again.
+    pub(crate) fn answered(self: &Arc<Self>, answer: &[u8]) {
+        if Arc::strong_count(self) > 1 {
+            self.answer.get_or_init(|| blake3::hash(answer));
+        }
     }
 
     /// Decides how to handle a response. After `First`, the caller must call
     /// [`ResumableCall::settle`].
     pub(crate) fn due(&self, answer: &[u8]) -> Option<LateAnswerUse> {
-        let digest: [u8; 32] = Sha256::digest(answer).into();
+        let digest = blake3::hash(answer);
         let mut is_first = false;
         self.standing.send_if_modified(|standing| {
             is_first = *standing == RecordedEnd::Detached;

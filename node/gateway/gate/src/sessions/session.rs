@@ -10,12 +10,14 @@
 //! id, which is empty for a server without sessions. Version 1 has no hello. A line break and the
 //! session's cookies may follow the id.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use base64ct::{Base64UrlUnpadded, Encoding};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use http::header::{COOKIE, HeaderMap, HeaderValue};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use tollbook_state::command::{GrantId, ServerId};
@@ -32,8 +34,24 @@ pub(crate) const ID_BYTES_MAX: usize = 8 << 10;
 /// The same for the cookies of a session.
 pub(crate) const COOKIE_BYTES_MAX: usize = 2 << 10;
 
+/// How many decrypted session IDs a node remembers, and the longest of them.
+const REMEMBERED_IDS_MAX: usize = 4096;
+const REMEMBERED_ID_BYTES_MAX: usize = 2 << 10;
+
 /// The cluster's key for encrypting session IDs.
-pub struct SessionKey(XChaCha20Poly1305, [u8; 32], ClientTokenKey);
+pub struct SessionKey {
+    cipher: XChaCha20Poly1305,
+    for_call_digests: [u8; 32],
+    for_client_tokens: ClientTokenKey,
+    /// The IDs that were decrypted last. Every request of a session presents the same one.
+    decrypted: Mutex<HashMap<String, DecryptedId>>,
+}
+
+struct DecryptedId {
+    grant: GrantId,
+    server: ServerId,
+    session: PresentedSession,
+}
 
 impl std::fmt::Debug for SessionKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -52,10 +70,11 @@ pub(crate) struct Session {
     pub(crate) owner: Option<u32>,
     /// The `Cookie` header for the cookies that the server set when it opened the session.
     pub(crate) cookies: Option<HeaderValue>,
+    hash: [u8; 16],
 }
 
 /// The contents of a client's session ID.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PresentedSession {
     /// `None` for a server without sessions.
     pub(crate) upstream: Option<Session>,
@@ -69,6 +88,21 @@ impl From<Option<Session>> for PresentedSession {
 }
 
 impl Session {
+    /// A session without cookies.
+    pub(crate) fn new(upstream_id: String, protocol: String, owner: Option<u32>) -> Self {
+        let digest = Sha256::new()
+            .chain_update(b"tollbook session id v1\0")
+            .chain_update(upstream_id.as_bytes())
+            .finalize();
+        let mut hash = [0; 16];
+        hash.copy_from_slice(digest.split_at(16).0);
+        Self { upstream_id, protocol, owner, cookies: None, hash }
+    }
+
+    pub(crate) fn with_cookies(self, cookies: Option<HeaderValue>) -> Self {
+        Self { cookies, ..self }
+    }
+
     /// Adds the headers that lead a request to this session.
     pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
         if let Ok(id) = HeaderValue::try_from(&self.upstream_id) {
@@ -80,14 +114,8 @@ impl Session {
     }
 
     /// The hash that the audit log records. It correlates records, but cannot hijack the session.
-    pub(crate) fn hash(&self) -> [u8; 16] {
-        let digest = Sha256::new()
-            .chain_update(b"tollbook session id v1\0")
-            .chain_update(self.upstream_id.as_bytes())
-            .finalize();
-        let mut hash = [0; 16];
-        hash.copy_from_slice(digest.split_at(16).0);
-        hash
+    pub(crate) const fn hash(&self) -> [u8; 16] {
+        self.hash
     }
 }
 
@@ -95,16 +123,21 @@ impl SessionKey {
     /// From the 32 bytes in `keys/session.key`.
     pub fn new(key: &[u8; 32]) -> Self {
         let derived = tollbook_audit::commitment::commit(key, b"tollbook call digests v1");
-        Self(XChaCha20Poly1305::new(key.into()), derived, ClientTokenKey::new(key))
+        Self {
+            cipher: XChaCha20Poly1305::new(key.into()),
+            for_call_digests: derived,
+            for_client_tokens: ClientTokenKey::new(key),
+            decrypted: Mutex::default(),
+        }
     }
 
     /// A second key that all nodes share, derived from this one.
     pub(crate) fn for_call_digests(&self) -> [u8; 32] {
-        self.1
+        self.for_call_digests
     }
 
     pub(crate) const fn for_client_tokens(&self) -> &ClientTokenKey {
-        &self.2
+        &self.for_client_tokens
     }
 
     /// Encrypts `session` for one grant and server. `None` if the ID or version is implausibly
@@ -138,7 +171,7 @@ impl SessionKey {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).ok()?;
         let payload = Payload { msg: &plain, aad: CONTEXT };
-        let sealed = self.0.encrypt(&XNonce::from(nonce), payload).ok()?;
+        let sealed = self.cipher.encrypt(&XNonce::from(nonce), payload).ok()?;
         let mut bytes = nonce.to_vec();
         bytes.extend_from_slice(&sealed);
         Some(Base64UrlUnpadded::encode_string(&bytes))
@@ -156,11 +189,27 @@ impl SessionKey {
         grant: GrantId,
         server: ServerId,
     ) -> Option<PresentedSession> {
+        if let Some(known) = self.decrypted.lock().get(text) {
+            return (known.grant == grant && known.server == server).then(|| known.session.clone());
+        }
+        let session = self.decrypt(text, grant, server)?;
+        if text.len() <= REMEMBERED_ID_BYTES_MAX {
+            let mut decrypted = self.decrypted.lock();
+            if decrypted.len() >= REMEMBERED_IDS_MAX {
+                decrypted.clear();
+            }
+            decrypted
+                .insert(text.to_owned(), DecryptedId { grant, server, session: session.clone() });
+        }
+        Some(session)
+    }
+
+    fn decrypt(&self, text: &str, grant: GrantId, server: ServerId) -> Option<PresentedSession> {
         let bytes = Base64UrlUnpadded::decode_vec(text).ok()?;
         let (nonce, sealed) = bytes.split_at_checked(NONCE_BYTES)?;
         let nonce: [u8; NONCE_BYTES] = nonce.try_into().ok()?;
         let payload = Payload { msg: sealed, aad: CONTEXT };
-        let plain = self.0.decrypt(&XNonce::from(nonce), payload).ok()?;
+        let plain = self.cipher.decrypt(&XNonce::from(nonce), payload).ok()?;
         let (version @ (1 | 2), rest) = plain.split_first()? else {
             return None;
         };
@@ -178,14 +227,13 @@ impl SessionKey {
         let id = lines.next()?;
         let mut cookies = lines.next().and_then(|line| HeaderValue::from_bytes(line).ok());
         cookies.iter_mut().for_each(|cookies| cookies.set_sensitive(true));
-        let session = Session {
-            cookies,
-            upstream_id: String::from_utf8(id.to_vec()).ok()?,
-            protocol: String::from_utf8(protocol.to_vec()).ok()?,
-            owner: Some(owner).filter(|owner| *owner != 0),
-        };
+        let session = Session::new(
+            String::from_utf8(id.to_vec()).ok()?,
+            String::from_utf8(protocol.to_vec()).ok()?,
+            Some(owner).filter(|owner| *owner != 0),
+        );
         Some(PresentedSession {
-            upstream: (!id.is_empty()).then_some(session),
+            upstream: (!id.is_empty()).then(|| session.with_cookies(cookies)),
             hello: ClientHello::from_bytes(hello),
         })
     }
@@ -200,12 +248,8 @@ mod tests {
 
     fn sealed() -> (SessionKey, Session, String) {
         let key = SessionKey::new(&[9; 32]);
-        let session = Session {
-            upstream_id: "21f4f0d0-9e06".to_owned(),
-            protocol: "2025-11-25".to_owned(),
-            owner: Some(7),
-            cookies: Some(HeaderValue::from_static("LB=1; a=b")),
-        };
+        let session = Session::new("21f4f0d0-9e06".to_owned(), "2025-11-25".to_owned(), Some(7))
+            .with_cookies(Some(HeaderValue::from_static("LB=1; a=b")));
         let text = key.seal((&session, None), GRANT, SERVER).unwrap();
         (key, session, text)
     }
