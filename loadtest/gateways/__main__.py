@@ -13,8 +13,7 @@ from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster import Cluster
-from compare import WARM_UP_SECONDS, Comparison
+from compare import WARM_UP_SECONDS, Comparison, start_build
 from load import measure
 from machine import CACHE, TARGET, BenchmarkError, output_of, prepared, progress
 from peers import PEERS
@@ -117,7 +116,7 @@ def show(options: argparse.Namespace) -> None:
 def hold(options: argparse.Namespace) -> None:
     executable, workload = binary(options.tollbook), WORKLOADS[options.workload]
     with prepared(options.dir) as machine, ExitStack() as stack:
-        cluster = Cluster(stack, machine, workload, executable)
+        cluster = start_build(stack, machine, workload, executable)
         measure(machine, cluster, workload, WARM_UP_SECONDS, executable)
         pids = [str(process.child.pid) for process in cluster.processes]
         print(*pids, flush=True)
@@ -174,7 +173,7 @@ def parser() -> argparse.ArgumentParser:
     command(show, "print the table and draw the charts of an earlier run")
 
     add = command(hold, "keep Tollbook under one workload, and print its PIDs for a profiler")
-    add("workload", choices=[n for n, w in WORKLOADS.items() if w.load in ("closed", "fixed")])
+    add("workload", choices=[n for n, w in WORKLOADS.items() if w.load in ("closed", "fixed", "sessions")])
     add("--attach", metavar="COMMAND", help="runs during the load; may use {pid} and {follower}")
 
     add = command(slow_disk, "check that nodes respond in time while syncs are slow or stall")

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from machine import Machine
-from workloads import SUCCESS_MARK, Endpoint
+from machine import BenchmarkError, Machine
+from workloads import SESSION_REVISION, SUCCESS_MARK, Endpoint, compact
 
 # Well within a grant's budget of rejected requests, and too rare to change a percentile.
 PROBE_EVERY_SECONDS = 0.2
@@ -72,6 +72,22 @@ class Client:
 
     def call(self, denied: bool = False) -> Response:
         return self.send(self.endpoint.call_headers()[0], self.endpoint.call_body(denied=denied))
+
+
+def open_session(client: Client) -> str:
+    headers = client.endpoint.common_headers()
+    params = {
+        "protocolVersion": SESSION_REVISION,
+        "capabilities": {},
+        "clientInfo": {"name": "bench", "version": "1"},
+    }
+    request = {"jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params}
+    response = client.send(headers, compact(request))
+    if not response.session:
+        raise BenchmarkError(f"`initialize` opened no session: {response}")
+    headers |= {"Mcp-Session-Id": response.session, "MCP-Protocol-Version": SESSION_REVISION}
+    client.send(headers, compact({"jsonrpc": "2.0", "method": "notifications/initialized"}))
+    return response.session
 
 
 class Probe:

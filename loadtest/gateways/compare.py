@@ -12,6 +12,7 @@ from machine import BenchmarkError, Machine, Unsupported, progress
 from monitoring import Monitoring
 from peers import PEERS, Gateway
 from published import add_published
+from recommended import start_recommended
 from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Cell, Results, Row
 from scenarios import SCENARIOS
 from tollbook_kit import Failure
@@ -86,7 +87,7 @@ class Comparison:
         for name in self.results.gateways:
             if name in self.builds:
                 row.cells[name] = Cell()
-                gateways[name] = Cluster(stack, self.machine, workload, self.builds[name])
+                gateways[name] = start_build(stack, self.machine, workload, self.builds[name])
             elif workload.compares_capture:
                 continue
             elif workload.nodes == 1 and (name != "direct" or workload.direct):
@@ -146,6 +147,10 @@ class Comparison:
         step = f"round {number} of {self.results.rounds}" if number else "warm-up"
         values = "; ".join(shown[name] for name in names if name in shown)
         progress(f"  {step}, {FIGURE_NAMES[row.figures[0]]}: {values}")
+
+
+def start_build(stack: ExitStack, machine: Machine, workload: Workload, executable: Path) -> Cluster:
+    return (start_recommended if workload.recommended else Cluster)(stack, machine, workload, executable)
 
 
 def exclude(row: Row, peer: str, error: Failure) -> None:

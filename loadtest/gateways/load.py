@@ -6,16 +6,17 @@ import os
 import signal
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from client import Client, Probe
+from client import Client, Probe, open_session
 from cluster import Cluster
 from machine import HERE, BenchmarkError, Machine, Process, unprofiled
 from peers import Gateway
-from workloads import ARGUMENTS, DENIED_AMOUNT, ID_PLACEHOLDER, SUCCESS_MARK, Workload, compact
+from workloads import ARGUMENTS, DENIED_AMOUNT, ID_PLACEHOLDER, READING_TOOL, SUCCESS_MARK, Workload, compact
 
 # Before the measured window, connections open and queues fill.
 RAMP_SECONDS = 0.15
@@ -149,6 +150,28 @@ def fixed_rate(machine: Machine, gateway: Gateway, workload: Workload, seconds: 
     return Run(figures, total["right"], None)
 
 
+def session_starts(machine: Machine, gateway: Gateway, seconds: float) -> Run:
+    """Clients open a session and list its tools, again and again. Only the gateway's CPU time counts."""
+    end = time.monotonic() + seconds
+
+    def repeat(token: str) -> int:
+        client, count = Client(machine, replace(gateway.endpoint, token=token)), 0
+        while not count or time.monotonic() < end:
+            session = {open_session(client): token}
+            headers = replace(gateway.endpoint, sessions=session).call_headers()[0]
+            response = client.send(headers, compact({"jsonrpc": "2.0", "id": 1, "method": "tools/list"}))
+            if READING_TOOL not in response.body:
+                raise BenchmarkError(f"a new session lacks its tools: {response}")
+            count += 1
+        client.connection.close()
+        return count
+
+    before = gateway.processes[0].cpu_seconds()
+    with ThreadPoolExecutor(len(gateway.endpoint.sessions)) as threads:
+        sessions = sum(threads.map(repeat, gateway.endpoint.sessions.values()))
+    return Run({"session_cpu_us": (gateway.processes[0].cpu_seconds() - before) * 1e6 / sessions}, 0, None)
+
+
 def settle(gateway: Gateway) -> None:
     """Waits until the gateway is nearly idle, because the next gateway uses the same core and disk."""
     # The kernel would write this gateway's unsynced files later, and stall another gateway's syncs.
@@ -171,6 +194,8 @@ def measure(machine: Machine, gateway: Gateway, workload: Workload, seconds: flo
             denied = Probe(stack, Client(machine, gateway.endpoint), body)
         if workload.load == "closed":
             run = closed_loop(machine, gateway, workload, seconds)
+        elif workload.load == "sessions":
+            run = session_starts(machine, gateway, seconds)
         else:
             run = fixed_rate(machine, gateway, workload, seconds, generator)
     if run.failure:

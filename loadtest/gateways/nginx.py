@@ -7,11 +7,14 @@ from pathlib import Path
 
 from machine import CACHE, BenchmarkError, Machine, Process, find_executable
 from tollbook_kit import free_port
+from traffic import records
 from workloads import (
     ARGUMENTS,
+    READING_TOOL,
     SESSION_REVISION,
     STATELESS_REVISION,
     TOOL,
+    WRITING_TOOL,
     Endpoint,
     Workload,
     compact,
@@ -19,7 +22,7 @@ from workloads import (
 )
 
 ECHO_MODULE = "usr/lib/nginx/modules/ngx_http_echo_module.so"
-# nginx limits a configuration parameter to 4 KB, so a large result repeats a variable.
+# nginx limits a configuration parameter to 4 KB, so a large result joins variables.
 PIECE_BYTES = 2048
 # A request's ID, method and amount are within its first bytes.
 HEAD_BYTES = 512
@@ -34,6 +37,12 @@ INITIALIZE_RESULT = {
 LIST_RESULT = {
     "resultType": "complete",
     "tools": [{"name": TOOL, "description": "Refund a charge", "inputSchema": {"type": "object"}}],
+}
+RECOMMENDED_LIST_RESULT = {
+    "tools": [
+        {"name": READING_TOOL, "description": "Get the details of an order.", "inputSchema": {"type": "object"}},
+        {"name": WRITING_TOOL, "description": "Create a private note.", "inputSchema": {"type": "object"}},
+    ]
 }
 CALL_RESULT = {"resultType": "complete", "content": [{"type": "text", "text": "refunded @"}]}
 
@@ -76,9 +85,12 @@ def server_configuration(listener: str, workload: Workload) -> str:
         message = f'{{"jsonrpc":"2.0","id":$id,"{member}":{compact(value)}}}'
         return f"event: message\\ndata: {message}\\n\\n" if workload.events else message
 
-    result = response("result", CALL_RESULT)
-    result = result.replace("@", "${piece}" * (workload.result_bytes // PIECE_BYTES))
-    piece = filler(PIECE_BYTES).replace("\\", "\\\\")
+    text = (records if workload.recommended else filler)(workload.result_bytes)
+    pieces = [text[start : start + PIECE_BYTES].replace("\\", "\\\\") for start in range(0, len(text), PIECE_BYTES)]
+    variables = "\n".join(f"map '' $piece{number} {{ default '{piece}'; }}" for number, piece in enumerate(pieces))
+    result = response("result", CALL_RESULT).replace("@", "".join(f"${{piece{at}}}" for at in range(len(pieces))))
+    listed = response("result", RECOMMENDED_LIST_RESULT if workload.recommended else LIST_RESULT)
+    session = "add_header Mcp-Session-Id $request_id;" if workload.recommended else ""
     delay = f"echo_sleep {workload.delay_seconds};" if workload.delay_seconds else ""
     initialized = response("result", INITIALIZE_RESULT)
     unknown = response("error", {"code": -32601, "message": "Method not found"})
@@ -86,7 +98,8 @@ def server_configuration(listener: str, workload: Workload) -> str:
     discovered = response("result", {"supportedVersions": [STATELESS_REVISION]})
     discover = f"if ($method = server/discover) {{ return 200 '{discovered}'; }}"
     return rf"""
-        map "" $piece {{ default '{piece}'; }}
+        variables_hash_max_size 2048; variables_hash_bucket_size 128;
+        {variables}
         map $head $id {{ '~"id":\s*("[^"]*"|\d+)' $1; }}
         map $head $method {{ '~"method":\s*"([^"]*)"' $1; }}
         map $head $verdict {{ '~"amount":\s*{ARGUMENTS["amount"]}\b' allowed; default denied; }}
@@ -104,8 +117,8 @@ def server_configuration(listener: str, workload: Workload) -> str:
             location @respond {{
                 if ($request_body ~ '(?s)^(?<head>.{{0,{HEAD_BYTES}}})') {{ }}
                 if ($is_call) {{ return 200 '{result}'; }}
-                if ($method = tools/list) {{ return 200 '{response("result", LIST_RESULT)}'; }}
-                if ($method = initialize) {{ return 200 '{initialized}'; }}
+                if ($method = tools/list) {{ return 200 '{listed}'; }}
+                if ($method = initialize) {{ {session} return 200 '{initialized}'; }}
                 {discover if workload.compares_endpoints else ""}
                 if ($id != "") {{ return 200 '{unknown}'; }}
                 return 202;

@@ -6,13 +6,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from client import Client
+from client import Client, open_session
 from machine import TARGET, BenchmarkError, Machine, Process, Unsupported, find_executable
 from nginx import Upstream, listen, start_nginx
 from tollbook_kit import free_port
-from workloads import AMOUNT_MAX, SESSION_REVISION, TOOL, Endpoint, Workload, compact
+from workloads import AMOUNT_MAX, TOOL, USERS, Endpoint, Workload, compact
 
-SESSIONS_MAX = 64
 YARDSTICK = Path(os.environ.get("PROGRAMS") or TARGET / "release") / "yardstick"
 Json = dict[str, Any]
 
@@ -25,6 +24,14 @@ class Gateway:
     upstream: Upstream
 
 
+def proxy_endpoint(workload: Workload) -> Endpoint:
+    """A proxy passes session IDs on, and the upstream server accepts any."""
+    endpoint = Endpoint(free_port(), tls=workload.tls, tool=workload.tool)
+    if not workload.recommended:
+        return endpoint
+    return replace(endpoint, sessions={f"{user:032x}": endpoint.token for user in range(USERS)}, has_records=True)
+
+
 def direct(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     """No gateway: the limit of the load generator and the upstream server."""
     upstream = Upstream(stack, machine, workload)
@@ -34,7 +41,7 @@ def direct(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
 def nginx(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     """A reverse proxy without authentication or rules."""
     upstream = Upstream(stack, machine, workload)
-    endpoint = Endpoint(free_port(), tls=workload.tls)
+    endpoint = proxy_endpoint(workload)
     http = f"""
         upstream bench {{
             server 127.0.0.1:{upstream.endpoint.port};
@@ -59,10 +66,12 @@ def yardstick(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway
     """Only the hashing, encryption and syncs that a call's guarantees require."""
     if workload.tls:
         raise Unsupported("no TLS listener")
+    if workload.load == "sessions":
+        raise Unsupported("only calls")
     if not YARDSTICK.is_file():
         raise Unsupported("not built")
     upstream = Upstream(stack, machine, workload)
-    endpoint, folder = Endpoint(free_port()), machine.folder(stack)
+    endpoint, folder = proxy_endpoint(workload), machine.folder(stack)
     command = [str(YARDSTICK), "--listen", f"127.0.0.1:{endpoint.port}", "--dir", str(folder)]
     command += ["--upstream", f"127.0.0.1:{upstream.endpoint.port}"]
     process = Process(stack, command, machine.gateway_cores(), folder / "yardstick.log")
@@ -146,7 +155,7 @@ def envoy_configuration(machine: Machine, endpoint: Endpoint, upstream: Endpoint
 def envoy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     executable = find_executable("envoy")
     upstream = Upstream(stack, machine, workload)
-    endpoint = Endpoint(free_port(), tls=workload.tls)
+    endpoint = proxy_endpoint(workload)
     file = machine.folder(stack) / "envoy.json"
     file.write_text(compact(envoy_configuration(machine, endpoint, upstream.endpoint)))
     options = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "error"]
@@ -160,25 +169,11 @@ def envoy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     return Gateway(endpoint, [process], upstream)
 
 
-def open_session(client: Client) -> str:
-    headers = client.endpoint.common_headers()
-    params = {
-        "protocolVersion": SESSION_REVISION,
-        "capabilities": {},
-        "clientInfo": {"name": "bench", "version": "1"},
-    }
-    request = {"jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params}
-    response = client.send(headers, compact(request))
-    if not response.session:
-        raise BenchmarkError(f"`initialize` opened no session: {response}")
-    headers |= {"Mcp-Session-Id": response.session, "MCP-Protocol-Version": SESSION_REVISION}
-    client.send(headers, compact({"jsonrpc": "2.0", "method": "notifications/initialized"}))
-    return response.session
-
-
 def mcp_proxy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway:
     """Checks the token and filters tools by name."""
     executable = find_executable("mcp-proxy")
+    if workload.recommended:
+        raise Unsupported("not set up")
     if workload.tls:
         raise Unsupported("no TLS listener")
     upstream = Upstream(stack, machine, workload)
@@ -199,7 +194,7 @@ def mcp_proxy(stack: ExitStack, machine: Machine, workload: Workload) -> Gateway
     process.wait_for_port(endpoint.port)
     client = Client(machine, endpoint)
     stack.callback(client.connection.close)
-    sessions = [open_session(client) for _ in range(min(workload.connections, SESSIONS_MAX))]
+    sessions = {open_session(client): endpoint.token for _ in range(min(workload.connections, USERS))}
     return Gateway(replace(endpoint, sessions=sessions), [process], upstream)
 
 

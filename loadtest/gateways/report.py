@@ -7,10 +7,16 @@ from pathlib import Path
 
 from machine import progress
 from results import FIGURE_NAMES, OWN_ENDPOINT, UNMONITORED, WITHOUT_CAPTURE, Results
+from workloads import WORKLOADS
 
 # Description, workload, figure, the peer that it is divided by, and the target. Rates and shares of
 # them must reach the target, and all other figures must stay below it.
 TARGETS = [
+    ("recommended set-up: CPU ÷ Envoy's, result of 1 KB", "recommended", "cpu_us", "envoy", 0.8),
+    ("recommended set-up: CPU ÷ Envoy's, result of 8 KB", "recommended-8k", "cpu_us", "envoy", 1),
+    ("recommended set-up: CPU ÷ Envoy's, result of 32 KB", "recommended-32k", "cpu_us", "envoy", 1.6),
+    ("recommended set-up: CPU ÷ Envoy's, call of 8 KB", "recommended-write", "cpu_us", "envoy", 1),
+    ("recommended set-up: CPU ÷ Envoy's, a session's start", "recommended-start", "session_cpu_us", "envoy", 2),
     ("2,000 clients of a 1 s tool, none failing: median, ms", "slow-tool", "p50_ms", None, 1300),
     ("CPU a call ÷ the yardstick, 64 connections", "c64", "cpu_us", "yardstick", 1.4),
     ("calls a second ÷ Envoy, 64 connections", "c64", "rate", "envoy", 2.5),
@@ -33,6 +39,9 @@ SERIAL_SHARE_MAX = 0.15
 GENERATOR_SHARE_MAX = 0.9
 # Each chart's file name, and the workload and figure of each of its panels.
 CHARTS = {
+    "gateways-recommended": [
+        (name, workload.figures[0]) for name, workload in WORKLOADS.items() if workload.recommended
+    ],
     "gateways-throughput": [("c64", "rate"), ("tls", "rate"), ("slow-server", "rate")],
     "gateways-sizes": [("call-64k", "rate"), ("result-32k", "rate"), ("sse", "rate")],
     "gateways-latency": [

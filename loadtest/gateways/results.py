@@ -10,6 +10,7 @@ from machine import BenchmarkError
 FIGURE_NAMES = {
     "rate": "calls a second",
     "cpu_us": "CPU a call, µs",
+    "session_cpu_us": "CPU a session, µs",
     "leader_cpu_us": "leader's CPU a call, µs",
     "leader_serial_us": "consensus thread of the leader, µs a call",
     "leader_storage_us": "storage threads of the leader, µs a call",

@@ -1,10 +1,18 @@
 """The workloads, the policy, and the requests that the benchmark sends."""
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
+from traffic import records
+
 TOOL = "create_refund"
+# The recommended policy allows these two without an approval.
+READING_TOOL, WRITING_TOOL = "get_order", "create_note"
+# Each has a session, if the workload has sessions.
+USERS = 64
+# What the guardrail `no-secrets` denies.
+URL_WITH_PASSWORD = "postgres://app:Zq8vL2mWx7Rt@db.example.com/shop"
 STATELESS_REVISION = "2026-07-28"
 SESSION_REVISION = "2025-11-25"
 CALL_BYTES = 414
@@ -46,7 +54,7 @@ POLICY = {"version": "1", "default": "deny", "tools": {TOOL: RULES}}
 @dataclass(frozen=True)
 class Workload:
     title: str
-    load: Literal["closed", "fixed", "half", "none"] = "closed"
+    load: Literal["closed", "fixed", "half", "sessions", "none"] = "closed"
     connections: int = 64
     # Calls a second, unless the loop is closed.
     rate: int = 0
@@ -68,6 +76,9 @@ class Workload:
     compares_monitoring: bool = False
     # Whether calls go to `/mcp/` with 39 servers, and for comparison to the server's own endpoint.
     compares_endpoints: bool = False
+    # Whether Tollbook is set up as in `recommended.py`, and all gateways get records as text, in sessions.
+    recommended: bool = False
+    tool: str = TOOL
     # The figures that the table shows.
     figures: tuple[str, ...] = ("rate",)
     # Whether it is also measured without a gateway.
@@ -77,7 +88,17 @@ class Workload:
 LATENCY = ("p50_us", "p99_us")
 # `half-rate` takes its rate from these.
 SATURATING = ("c16", "c64")
+RECOMMENDED = Workload("", events=True, recommended=True, tool=READING_TOOL, figures=("cpu_us", "rate"))
 WORKLOADS = {
+    "recommended": replace(RECOMMENDED, title="recommended set-up, result of 1 KB", result_bytes=1 << 10),
+    "recommended-8k": replace(RECOMMENDED, title="recommended set-up, result of 8 KB", result_bytes=8 << 10),
+    "recommended-32k": replace(RECOMMENDED, title="recommended set-up, result of 32 KB", result_bytes=32 << 10),
+    "recommended-write": replace(
+        RECOMMENDED, title="recommended set-up, call of 8 KB", tool=WRITING_TOOL, call_bytes=8 << 10
+    ),
+    "recommended-start": replace(
+        RECOMMENDED, title="recommended set-up, a session's start", load="sessions", figures=("session_cpu_us",)
+    ),
     "idle": Workload("idle", load="none", figures=("memory_mb",)),
     "c16": Workload("16 connections", connections=16),
     "c64": Workload("64 connections", figures=("rate", "cpu_us"), direct=True),
@@ -120,8 +141,10 @@ class Endpoint:
     token: str = "bench-key"
     tls: bool = False
     tool: str = TOOL
-    # Calls rotate through these sessions. Without any, they use the stateless revision.
-    sessions: list[str] = field(default_factory=list)
+    # Calls rotate through these sessions, each with its token. Without any, they use the stateless revision.
+    sessions: dict[str, str] = field(default_factory=dict)
+    # Whether calls are padded with records, and are denied for a secret.
+    has_records: bool = False
 
     @property
     def url(self) -> str:
@@ -142,12 +165,17 @@ class Endpoint:
     def call_headers(self) -> list[dict[str, str]]:
         """The headers of a call, once for each session."""
         common = self.common_headers() | {"MCP-Protocol-Version": self.revision}
-        in_session = [common | {"Mcp-Session-Id": session} for session in self.sessions]
+        in_session = [
+            common | {"Mcp-Session-Id": session, "Authorization": f"Bearer {token}"}
+            for session, token in self.sessions.items()
+        ]
         return in_session or [common | {"Mcp-Method": "tools/call", "Mcp-Name": self.tool}]
 
     def call_body(self, size: int = CALL_BYTES, denied: bool = False) -> str:
         """A call of exactly `size` bytes, padded in the argument `note`."""
-        arguments = ARGUMENTS | ({"amount": DENIED_AMOUNT} if denied else {}) | {"note": "@"}
+        arguments = ARGUMENTS | ({"amount": DENIED_AMOUNT} if denied else {}) | {"note": "*"}
+        if denied and self.has_records:
+            arguments["source"] = URL_WITH_PASSWORD
         params: dict[str, Any] = {"name": self.tool, "arguments": arguments}
         if not self.sessions:
             params["_meta"] = {
@@ -156,7 +184,7 @@ class Endpoint:
             }
         call = {"jsonrpc": "2.0", "id": ID_PLACEHOLDER, "method": "tools/call", "params": params}
         body = compact(call)
-        return body.replace("@", filler(size - len(body) + 1))
+        return body.replace("*", (records if self.has_records else filler)(size - len(body) + 1))
 
 
 def compact(value: object) -> str:
