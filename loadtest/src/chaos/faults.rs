@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::disk::Disk;
 use super::nodes::{self, Node};
-use super::proxy::{Link, Proxy};
 use super::seed::RandomStream;
 use super::{CHECK_EVERY, NODES, clock};
+use crate::cluster::proxy::{Link, Proxy};
 use crate::processes::HarnessError;
 
 /// How often each fault was injected.

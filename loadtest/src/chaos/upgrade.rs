@@ -17,11 +17,11 @@ use tempfile::TempDir;
 use super::faults::Tally;
 use super::invariants::{self, Run};
 use super::load::{self, Revoked};
-use super::proxy::Proxy;
 use super::{HEALED_WITHIN, LIMITED, check, conclude, gather, set_up, settle, show, stop, use_up};
 use crate::cluster::CHECK_EVERY;
 use crate::cluster::client::{CallAnswer, Calls, GrantAccess};
 use crate::cluster::nodes::{self, Node, Ports};
+use crate::cluster::proxy::Proxy;
 use crate::cluster::witness::Witness;
 use crate::processes::{HarnessError, executable};
 

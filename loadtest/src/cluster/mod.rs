@@ -10,6 +10,7 @@ pub(crate) mod client;
 pub(crate) mod clock;
 pub(crate) mod http;
 pub(crate) mod nodes;
+pub(crate) mod proxy;
 pub(crate) mod seed;
 pub(crate) mod witness;
 

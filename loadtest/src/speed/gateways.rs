@@ -32,7 +32,6 @@ impl Gateways {
     /// Starts `count` nodes, from one to three.
     pub(super) fn start(count: usize) -> Result<Self, HarnessError> {
         let home = TempDir::with_prefix("tollbook-speed-")?;
-        let witness = Witness::start()?;
         let ports = Ports::free()?;
         let ports = ports.get(..count).unwrap_or(&ports);
         let peers: Vec<_> = ports.iter().map(|ports| ports.peer).collect();
@@ -41,6 +40,12 @@ impl Gateways {
             Ok(format!("127.0.0.1:{port}"))
         };
         let nodes = nodes::start(home.path(), ports, &executable()?, advertised)?;
+        Self::of(home, nodes)
+    }
+
+    /// Adds the server, the policy and the grant to nodes that run in `home`.
+    pub(super) fn of(home: TempDir, nodes: Vec<Node>) -> Result<Self, HarnessError> {
+        let witness = Witness::start()?;
         let no_node = || HarnessError::new("no node".into());
         let first = nodes.first().ok_or_else(no_node)?;
         first.command(&["server", "add", "witness", "--url", &witness.url])?;

@@ -17,6 +17,7 @@ mod full;
 mod gateways;
 mod joins;
 mod kills;
+mod latency;
 mod load;
 mod locks;
 mod machine;
@@ -64,7 +65,7 @@ pub(crate) struct Speed {
     /// Seconds of full load
     #[arg(long, default_value_t = 600)]
     full_seconds: u64,
-    /// Seconds of each turn beside etcd
+    /// Seconds of each turn beside etcd, and of each latency
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// Draw pictures into this folder
@@ -85,6 +86,8 @@ enum Part {
     Locks,
     /// As many calls as there can be, for long
     Full,
+    /// One client at the leader and at a follower, with a known disk and network
+    Latency,
     /// Commits in process beside puts to etcd
     Commits,
     /// Calls over HTTP beside puts to etcd's JSON gateway
@@ -107,6 +110,7 @@ pub(crate) fn run(speed: &Speed) -> Result<ExitCode, HarnessError> {
             Part::Revokes => revokes::run(speed.revokes),
             Part::Locks => locks::run(speed.locks),
             Part::Full => full::run(speed.full_seconds),
+            Part::Latency => latency::run(speed.seconds),
             Part::Commits => commits::run(speed.seconds),
             Part::Calls => calls::run(speed.seconds),
             Part::Streams => streams::run(),
