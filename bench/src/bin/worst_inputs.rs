@@ -131,7 +131,8 @@ impl MeasuredRules {
             (0..runs).map(time).min().unwrap_or_default() / bytes as u64
         };
         if tool.starts_with("find_") {
-            let (result, inspection) = (result_of(texts), self.policy.inspection(Some(tool)));
+            let result = result_of(texts);
+            let inspection = self.policy.inspection(Some(tool));
             return least(&|| drop(black_box(inspection.examine(result.as_bytes()))));
         }
         let Ok(arguments) = parse(json!({"v": texts}).to_string(), &ProfileLimits::CALL) else {
@@ -152,8 +153,8 @@ impl MeasuredRules {
         tool: &str,
         shapes: impl Iterator<Item = &'s InputShape>,
     ) -> u64 {
-        let (inspection, mut reader) =
-            (self.policy.inspection(Some(tool)), ResultReader::default());
+        let inspection = self.policy.inspection(Some(tool));
+        let mut reader = ResultReader::default();
         let mut longest = 0;
         for (shape, bytes) in shapes.flat_map(|shape| INLINE_SIZES.map(|bytes| (shape, bytes))) {
             for count in [1, shape.pieces] {

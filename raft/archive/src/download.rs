@@ -16,7 +16,7 @@ use crate::store::{ObjectStore, originals};
 /// `keys`, the folder's erasable objects become the same as those. `tell` receives the progress.
 pub fn download(
     archive: &Archive,
-    keys: Option<Arc<dyn ObjectStore>>,
+    keys: Option<&Arc<dyn ObjectStore>>,
     folder: &Path,
     tell: &mut dyn FnMut(&str),
 ) -> Result<Vec<ObjectProblem>, ArchiveError> {
@@ -25,7 +25,7 @@ pub fn download(
     // The first round takes long. The others add what a running cluster has uploaded meanwhile.
     archive.between_checkpoints(|| {
         copy.write_once_objects(tell)?;
-        if let Some(keys) = keys.clone() {
+        if let Some(keys) = keys.cloned() {
             copy.problems.extend(KeyStore::list(keys, &archive.log)?.copy_to(&copy.local)?);
         }
         Ok(())

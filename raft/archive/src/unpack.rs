@@ -90,14 +90,14 @@ pub fn unpack_folder(
 ) -> Result<Unpacked, ArchiveError> {
     let store: Arc<dyn ObjectStore> = Arc::new(FolderStore::new(folder));
     let archive = Archive::find(Arc::clone(&store), log)?;
-    unpack(&archive, Some(store), into, &mut |_| {})
+    unpack(&archive, Some(&store), into, &mut |_| {})
 }
 
 /// Writes `log/`, `trust.policy` and `state` into an empty folder. The files are not synced. `tell`
 /// receives the progress.
 pub fn unpack(
     archive: &Archive,
-    keys: Option<Arc<dyn ObjectStore>>,
+    keys: Option<&Arc<dyn ObjectStore>>,
     (into, purpose): (&Path, UnpackPurpose),
     tell: &mut dyn FnMut(&str),
 ) -> Result<Unpacked, ArchiveError> {
@@ -108,7 +108,7 @@ pub fn unpack(
     let local = FolderStore::new(copies.path());
     let mut problems = Vec::new();
     let keys_as_of = archive.between_checkpoints(|| {
-        if let Some(store) = keys.clone() {
+        if let Some(store) = keys.cloned() {
             tell("fetching the keys");
             problems = KeyStore::list(store, &archive.log)?.copy_to(&local)?;
         }

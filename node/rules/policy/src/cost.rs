@@ -27,7 +27,7 @@ const SHELL: u64 = 5_000;
 const PREFILTER: u64 = 15;
 /// What matching and redacting add for all of a message, if it has any candidate.
 const REWRITE: u64 = 20;
-/// For each value or key of a message, and not for each byte: selecting it, and starting one search.
+/// For each value or key, and not for each byte: selecting it, or starting one search.
 const NODE: u64 = 60;
 
 /// Nanoseconds for each byte.

@@ -161,14 +161,9 @@ impl Literals {
 
 /// The runs of digits in a text.
 fn digit_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let mut end = 0;
     let digits = scan::places(text, |block| scan::between(block, b'0', b'9'));
-    digits.filter_map(move |start| {
-        (start >= end).then(|| {
-            end = run_end(text, start, |byte| byte.is_ascii_digit());
-            start..end
-        })
-    })
+    let starts = digits.filter(|at| !before(text, *at).last().is_some_and(u8::is_ascii_digit));
+    starts.map(|start| start..run_end(text, start, |byte| byte.is_ascii_digit()))
 }
 
 /// The bytes of a range that may reach past the end of the text.

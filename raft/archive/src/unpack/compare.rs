@@ -21,7 +21,8 @@ impl Unpacking<'_> {
         state: Option<&State>,
         tell: &mut dyn FnMut(&str),
     ) -> Result<(), ArchiveError> {
-        let retained = self.first_retained(state.unwrap_or(&State::new()))?;
+        let empty = State::new();
+        let retained = self.first_retained(state.unwrap_or(&empty))?;
         self.payloads(retained, tell)?;
         tell("comparing the payloads, keys and states with the records");
         let with_keys = state.filter(|_| !self.keys.is_empty());

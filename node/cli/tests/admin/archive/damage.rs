@@ -34,6 +34,11 @@ fn name_of(file: &Path) -> String {
     format!("{}`", file.file_name().unwrap().display())
 }
 
+/// The size of the log that a point's or a checkpoint's name begins with.
+fn size_in(file: &Path) -> u64 {
+    name_of(file).split_at(20).0.parse().unwrap()
+}
+
 fn compressed(bytes: &[u8]) -> Vec<u8> {
     zstd::encode_all(bytes, 1).unwrap()
 }
@@ -77,7 +82,7 @@ fn a_point_that_no_record_names_is_not_used() {
     let original = expanded(&last);
     let at = original.windows(3).position(|bytes| bytes == b"ann").unwrap();
     let forged = [&original[..at], b"eve", &original[at + 3..]].concat();
-    let size = &name_of(&last)[..20];
+    let size = format!("{:020}", size_in(&last));
     // Either order of the two names must give the same result.
     for filler in 0..4 {
         let forged = [forged.clone(), vec![1, filler, 0]].concat();
@@ -124,9 +129,8 @@ fn damaged_last_records_are_cut_off_only_with_the_loss_accepted() {
 #[test]
 fn without_its_checkpoint_a_revocation_still_locks_and_a_damaged_checkpoint_is_named() {
     let (it, [_, _, last]) = lost();
-    let size_of = |file: &Path| name_of(file)[..20].parse::<u64>().unwrap();
     let mut notes = it.files("records");
-    notes.retain(|file| name_of(file).ends_with(".note`") && size_of(file) >= size_of(&last));
+    notes.retain(|file| name_of(file).ends_with(".note`") && size_in(file) >= size_in(&last));
     let newest = notes.last().unwrap();
     fs::write(newest, &fs::read(newest).unwrap()[..100]).unwrap();
     let (code, shown) = it.try_restore("--recent");

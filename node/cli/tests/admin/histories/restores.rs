@@ -136,7 +136,7 @@ impl ArchivedHistory {
         coverage.cuts_with_missing_changes += u64::from(has_missing);
         let last_record = signed_size(&cut);
         let step = self.timeline.partition_point(|(size, _)| *size < last_record);
-        let (_, seen) = self.timeline.get(step).or(self.timeline.last()).unwrap();
+        let (_, seen) = self.timeline.get(step).or_else(|| self.timeline.last()).unwrap();
         let History { cluster, callers, log, .. } = &mut self.history;
         let restored = cluster.at_restored(&node, |cluster| {
             unlock(cluster);

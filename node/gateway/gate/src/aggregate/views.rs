@@ -71,8 +71,8 @@ pub(super) async fn views(
             (Ok(Some(policy)), Some((list, _))) => lists.push((part, policy, list)),
         }
     }
-    let (turn, gateway) =
-        (client.gateway.places.lists.acquire().await, Arc::clone(&client.gateway));
+    let turn = client.gateway.places.lists.acquire().await;
+    let gateway = Arc::clone(&client.gateway);
     let views = tokio::task::spawn_blocking(move || {
         let view =
             |(part, policy, list): (_, _, Arc<_>)| view(&gateway, part, &policy, &list, selection);
@@ -123,8 +123,8 @@ fn view(
 ) -> ServerView {
     let accepted = gateway.replica.read(|state| accepted(state, &part, policy, list));
     let inputs = ListInputs { list, policy, prefix: &part.prefix, selection, accepted };
-    let (lists, now) = (&gateway.sessions.prepared_lists, gateway.clock.moment());
-    let shown = lists.get_or_prepare(inputs.hash(), now, || inputs.prepare());
+    let lists = &gateway.sessions.prepared_lists;
+    let shown = lists.get_or_prepare(inputs.hash(), gateway.clock.moment(), || inputs.prepare());
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let listed = Listed {
         policy: Some(own_digest(policy)),
@@ -168,7 +168,8 @@ impl ListInputs<'_> {
         let tools =
             accepted.into_iter().filter_map(|AcceptedTool { listed, former_text, .. }| {
                 let text = former_text.map_or_else(|| Arc::clone(&listed.text), ToolText::new);
-                let (own, name) = (&listed.name, shown_name(prefix, &listed.name));
+                let own = &listed.name;
+                let name = shown_name(prefix, own);
                 // Hide tools whose shown names collide, because a call could mean either of them.
                 let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
                     || hash_in(&name).is_none()

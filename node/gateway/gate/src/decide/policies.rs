@@ -36,7 +36,7 @@ use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::{InspectionScope, Inspector};
 use crate::known::ValueKeys;
-use crate::limits::{CostlyWork, INLINE_COST_MAX};
+use crate::limits::{CostlyWork, cost_of};
 
 /// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
@@ -484,18 +484,6 @@ impl Policies {
 /// The digest of the grant's own policy.
 pub(crate) fn own_digest(stack: &PolicyStack) -> PolicyDigest {
     PolicyDigest(stack.own().digest())
-}
-
-/// The estimated time to evaluate a call, if all calls of its batch are like it. They are evaluated
-/// without a pause between them.
-fn cost_of(policy: &PolicyStack, tool: &ToolCall<'_>, calls: usize) -> Duration {
-    match tool.arguments {
-        Some(arguments) if calls == 1 => {
-            policy.scanned_call_cost(&tool.name, arguments, INLINE_COST_MAX)
-        }
-        Some(arguments) => policy.call_cost(&tool.name, arguments.raw().len() * calls),
-        None => Duration::ZERO,
-    }
 }
 
 fn evaluate_tool(

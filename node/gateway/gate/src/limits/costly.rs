@@ -11,12 +11,27 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use tollbook_mcp::ToolCall;
+use tollbook_policy::PolicyStack;
+
 use crate::limits::shares::Party;
 
 /// Work that can take longer than this on its worst input does not run among other tasks.
 pub(crate) const INLINE_COST_MAX: Duration = Duration::from_millis(2);
 /// A user has one turn for each core. This many users can have all of theirs at once.
 const BUSY_USERS_MAX: usize = 8;
+
+/// The estimated time to evaluate a call, if all calls of its batch are like it. They are evaluated
+/// without a pause between them.
+pub(crate) fn cost_of(policy: &PolicyStack, tool: &ToolCall<'_>, calls: usize) -> Duration {
+    match tool.arguments {
+        Some(arguments) if calls == 1 => {
+            policy.scanned_call_cost(&tool.name, arguments, INLINE_COST_MAX)
+        }
+        Some(arguments) => policy.call_cost(&tool.name, arguments.raw().len() * calls),
+        None => Duration::ZERO,
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct CostlyWork {

@@ -11,8 +11,8 @@ pub fn next_steps(nodes: usize, is_locked: bool) -> Vec<String> {
                      cluster token`";
     let review = "review `tollbook lock list`, and repeat the changes that were lost, by hand or \
                   with `tollbook apply`";
-    let unlock = "remove each lock that the restore or the recovery has placed, with `tollbook lock \
-                  remove`";
+    let unlock = "remove each lock that the restore or the recovery has placed, with \
+                  `tollbook lock remove`";
     let steps = [(nodes == 1, add_nodes), (is_locked, review), (is_locked, unlock)];
     steps.into_iter().filter(|(is_due, _)| *is_due).map(|(_, step)| step.to_owned()).collect()
 }

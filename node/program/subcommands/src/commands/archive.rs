@@ -107,8 +107,9 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             let OpenedArchive { archive, keys, .. } =
                 source.open(settings.config.as_deref(), None)?;
             let made = std::fs::create_dir_all(&folder).map_err(ArchiveError::at(&folder));
-            let problems =
-                made.and_then(|()| tollbook_archive::download(&archive, keys, &folder, &mut note));
+            let problems = made.and_then(|()| {
+                tollbook_archive::download(&archive, keys.as_ref(), &folder, &mut note)
+            });
             let problems = texts(&problems.map_err(of_archive)?);
             let shown = json!({"folder": folder.display().to_string(), "problems": problems});
             let mut rows = vec![("folder", folder.display().to_string())];

@@ -37,7 +37,7 @@ impl<'d> Unescaped<'d> {
             match u8::try_from(meaning) {
                 Ok(ascii @ ..0x80) => text.push(ascii),
                 Ok(_) | Err(_) => {
-                    append(&mut text, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes()))
+                    append(&mut text, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes()));
                 }
             }
             from = written.end;

@@ -127,7 +127,7 @@ impl OpenedArchive {
         folder: &Path,
         purpose: UnpackPurpose,
     ) -> Result<(Unpacked, Backup), Failure> {
-        let keys = self.keys.clone();
+        let keys = self.keys.as_ref();
         let unpacked = tollbook_archive::unpack(&self.archive, keys, (folder, purpose), &mut note);
         let mut unpacked = unpacked.map_err(of_archive)?;
         // Version 1.1.0 stored its secrets after their record.
