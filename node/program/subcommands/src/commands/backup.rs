@@ -364,6 +364,9 @@ pub(super) fn create_cluster(
         ));
     }
     advise(&made, grants, opens.is_some(), &time(backup.state.now()));
+    if is_locked {
+        warn("all calls are locked");
+    }
     for (done, step) in made.next_steps.iter().enumerate() {
         note(&format!("next step {}: {step}", done + 1));
     }
