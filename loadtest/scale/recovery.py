@@ -58,7 +58,7 @@ async def measure_hour(title: str, archive: Path, each_second: Callable[[], Awai
 
 
 async def grow_chain(organisation: Organisation, archive: Path, points: int) -> None:
-    """A restarted node begins a chain. With a short interval, it makes a day's points in minutes."""
+    """A restarted node begins a chain. With a short interval, it makes a point for each checkpoint."""
     node = organisation.gateway.node
     await asyncio.to_thread(node.stop)
     settings = node.dir / "tollbook.toml"
