@@ -26,11 +26,11 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     println!("\none client of three nodes whose syncs take {}", millis(SYNC_US));
     // In memory, so that the delay is all that a sync takes.
     let home = TempDir::with_prefix_in("tollbook-latency-", "/dev/shm")?;
-    let programs = TempDir::with_prefix("tollbook-latency-")?;
+    let scripts = TempDir::with_prefix("tollbook-latency-")?;
     let ports = Ports::free()?;
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), 1)?;
-    let program = with_slow_syncs(programs.path())?;
-    let nodes = nodes::start(home.path(), &ports, &program, |node| proxy.advertised(node))?;
+    let slow = with_slow_syncs(scripts.path())?;
+    let nodes = nodes::start(home.path(), &ports, &slow, |node| proxy.advertised(node))?;
     let gateways = Gateways::of(home, nodes)?;
     let mut rows = Vec::new();
     for round_trip in ROUND_TRIPS_US {
