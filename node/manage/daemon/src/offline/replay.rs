@@ -87,6 +87,9 @@ pub fn replay(
         let replayed = replay.record(index, record);
         replay.lock_if_refused(index, replayed)
     })?;
+    // From here on, a record can only add to the usage of the signed ones.
+    let flushed = replay.flush_usage();
+    replay.lock_if_refused(later.signed, flushed)?;
     // Readable unsigned records are left by an interrupted upload, or by a deleted checkpoint.
     for (index, record) in Records::open(later.log, first.max(later.signed))?.map_while(Result::ok)
     {
@@ -181,7 +184,7 @@ impl<'a> StateReplay<'a> {
     /// It refunds and erases nothing, and its time does not count, since that could end a lock.
     fn unsigned_record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
         if RecordKind::Intent.is_of(record) {
-            self.intent(parse::<ReplayedIntent>(index, record)?.at(self.t))?;
+            self.intent(parse::<ReplayedIntent>(index, record)?.unsigned(index, self.t))?;
         } else if RecordKind::Admin.is_of(record) {
             let change = RecordedChange::parse(index, record)?;
             let result = self.list(&change)?;

@@ -39,8 +39,9 @@ pub(super) struct ReplayedIntent {
 }
 
 impl ReplayedIntent {
-    pub(super) fn at(self, time: Micros) -> Self {
-        Self { t: time.0, ..self }
+    /// Gives it an ID that no real call has, so that its marks cannot replace that call's.
+    pub(super) fn unsigned(self, index: u64, time: Micros) -> Self {
+        Self { call: Uuid::from_u128(index.into()).to_string(), t: time.0, ..self }
     }
 }
 
