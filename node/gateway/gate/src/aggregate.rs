@@ -1,7 +1,7 @@
 //! The endpoints for all servers of a grant: `/mcp/`, and tool search.
 //!
 //! [`rewrite`] turns a request into the one that a server's own endpoint would have received. That
-//! is parsed again and takes the same steps, so policies, quotas and records do not differ. The
+//! is checked again and takes the same steps, so policies, quotas and records do not differ. The
 //! gateway answers the rest itself: the handshake, merged lists, and its own stream.
 
 mod apps;

@@ -3,6 +3,7 @@
 mod findings;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use tollbook_mcp::list::ListEntry;
 use tollbook_policy::ToolDefinition;
@@ -17,6 +18,7 @@ use tollbook_upstream::secret::Reference;
 use self::findings::Examiner;
 use crate::answer::refusal::Refusal;
 use crate::gateway::Gateway;
+use crate::sessions::prepared_lists::PreparedKey;
 
 /// The position of a page in a paginated list.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +32,7 @@ impl PageExtent {
 }
 
 /// One tool in a server's list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ListedTool {
     pub(crate) name: String,
     pub(crate) hash: [u8; 32],
@@ -229,7 +231,13 @@ pub(crate) async fn compare(
     definitions: Vec<String>,
     extent: PageExtent,
 ) -> Result<ComparedList, Refusal> {
-    let read = move || definitions.into_iter().filter_map(ListedTool::read).collect();
+    let (prepared, now) = (Arc::clone(&gateway.sessions.prepared_lists), gateway.clock.moment());
+    let read = move || {
+        let mut key = PreparedKey::default();
+        definitions.iter().for_each(|definition| key.add(0, definition.as_bytes()));
+        let read = || definitions.into_iter().filter_map(ListedTool::read).collect();
+        Vec::clone(&prepared.definitions.get_or_prepare(&key, now, read))
+    };
     let (mut page, has_changed) = record(gateway, (server, grant, has_apps), read, extent).await?;
     gateway.health.set_list_failure(server, None);
     if has_changed {

@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 
 pub use self::bodies::BodyMemory;
 pub use self::capacity::Capacity;
-pub(crate) use self::costly::{CostlyWork, INLINE_COST_MAX, cost_of};
+pub(crate) use self::costly::{CostlyWork, INLINE_COST_MAX, estimate};
 use self::resources::NodeResources;
 pub use self::shares::{Party, Share};
 

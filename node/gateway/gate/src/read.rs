@@ -208,15 +208,42 @@ impl<'a> RequestFacts<'a> {
     }
 }
 
+/// A message that was rewritten for one server.
+#[derive(Debug)]
+pub(crate) enum RewrittenBody {
+    Text(String),
+    /// Only the tool's name has changed, so the client's message is not parsed again.
+    Renamed(Box<Message>),
+}
+
+impl From<String> for RewrittenBody {
+    fn from(text: String) -> Self {
+        Self::Text(text)
+    }
+}
+
+impl RewrittenBody {
+    pub(crate) fn into_text(self) -> String {
+        match self {
+            Self::Text(text) => text,
+            Self::Renamed(message) => message.json().text().to_owned(),
+        }
+    }
+}
+
 /// Reads a message that was rewritten for one server, as strictly as one that a client has sent.
 pub(crate) async fn rewritten(
     gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
-    (body, session): (String, Option<Session>),
+    (body, session): (impl Into<RewrittenBody>, Option<Session>),
 ) -> Result<Call, Refusal> {
     gateway.ledger.check_budget(grant.id)?;
-    let call = parse(gateway, grant, facts, body.into_bytes(), |_| Ok(session.into()));
+    let message = match body.into() {
+        RewrittenBody::Text(text) => parse(gateway, text.into_bytes(), facts.era),
+        RewrittenBody::Renamed(message) => Ok(message),
+    };
+    let call = message.and_then(|it| check(grant, facts, it, |_| Ok(session.into())));
     let call = call.map_err(|unread| unread.refusal)?;
     check_asked(gateway, grant, &call).await.map_err(|unread| unread.refusal)?;
     Ok(call)
@@ -229,18 +256,22 @@ fn of_message(
     body: Vec<u8>,
 ) -> Result<Call, RejectedMessage> {
     let session = |wire| session_of(gateway, grant, inbound, wire);
-    parse(gateway, grant, RequestFacts::of(inbound), body, session)
+    let facts = RequestFacts::of(inbound);
+    check(grant, facts, parse(gateway, body, facts.era)?, session)
 }
 
-fn parse(
-    gateway: &Gateway,
+fn parse(gateway: &Gateway, body: Vec<u8>, era: Era) -> Result<Box<Message>, RejectedMessage> {
+    let message = gateway.readers.with_reader(|reader| reader.read(body));
+    message.map(Box::new).map_err(|refused| malformed(refused, era))
+}
+
+/// Compares a message with its headers, and finds its session.
+fn check(
     grant: &Grant,
     facts: RequestFacts<'_>,
-    body: Vec<u8>,
+    message: Box<Message>,
     session: impl FnOnce(Wire) -> Result<PresentedSession, Refusal>,
 ) -> Result<Call, RejectedMessage> {
-    let message = gateway.readers.with_reader(|reader| reader.read(body));
-    let message = message.map_err(|refused| malformed(refused, facts.era))?;
     let headers = collect(facts.headers);
     let checked = headers.check(&message).and_then(|wire| {
         check_method(wire, &message)?;
@@ -252,8 +283,7 @@ fn parse(
     let session = session(wire).map_err(refuse)?;
     let kind = kind_of(&message);
     let sender = facts.sender(grant, wire, session.upstream).map_err(refuse)?;
-    let content = CallContent::Message(Box::new(message));
-    let mut call = Call::new(content, kind, wire, sender);
+    let mut call = Call::new(CallContent::Message(message), kind, wire, sender);
     call.hello = session.hello;
     Ok(call)
 }

@@ -64,7 +64,7 @@ pub struct Sessions {
     pub(crate) merged: MergedSessions,
     /// The servers' lists, for those sessions and for clients without one.
     pub(crate) catalog: Catalog,
-    pub(crate) prepared_lists: PreparedLists,
+    pub(crate) prepared_lists: Arc<PreparedLists>,
     pub(crate) eras: ServerEras,
     pub handshakes: Handshakes,
     /// The idle streams.
@@ -85,7 +85,7 @@ impl Sessions {
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),
             merged: MergedSessions::default(),
             catalog: Catalog::new(Arc::clone(&wakeups)),
-            prepared_lists: PreparedLists::default(),
+            prepared_lists: Arc::default(),
             eras: ServerEras::new(Arc::clone(&wakeups)),
             handshakes: Handshakes::default(),
             wakeups,

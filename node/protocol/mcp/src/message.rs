@@ -74,7 +74,7 @@ pub enum MessageHead {
 
 /// A message that has exactly one interpretation, and its exact bytes.
 ///
-/// Only [`Reader::read`] creates one, which guarantees that:
+/// It comes from [`Reader::read`], which guarantees that:
 /// - `jsonrpc` is `2.0`;
 /// - no key of the envelope, of `params` or of `_meta` could be mistaken for a protocol key;
 /// - `params` and `_meta` are objects if present (`null` counts as absent);
@@ -91,7 +91,7 @@ pub struct Message {
 }
 
 /// Where `params` is, and those of its fields that every step of a call reads. `null` is absent.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 struct ParamPlaces {
     params: Option<ValuePlace>,
     meta: Option<ValuePlace>,
@@ -215,6 +215,15 @@ impl Message {
             name: self.json.value_at(self.places.name?).as_str()?,
             arguments: self.places.arguments.map(|place| self.json.value_at(place)),
         })
+    }
+
+    /// The same `tools/call` for another tool, as if its text had been edited and read again.
+    /// `None` for a name that is empty, is longer, or is not plain ASCII.
+    pub fn with_tool_name(&self, name: &str) -> Option<Self> {
+        // Only a shorter name is certain to be within the limits that this message was read with.
+        self.tool_call().filter(|call| (1..=call.name.len()).contains(&name.len()))?;
+        let json = self.json.with_string(self.places.name?, name)?;
+        Some(Self { json, head: self.head.clone(), places: self.places })
     }
 
     /// Top-level keys of a tool call's arguments.

@@ -72,10 +72,15 @@ pub fn split_uri(uri: &str) -> Option<(&str, String)> {
     Some((prefix, [scheme, own].concat()))
 }
 
+/// False if [`with_own_uris`] changes nothing.
+pub fn may_have_qualified_uris(json: &str) -> bool {
+    json.contains("tollbook")
+}
+
 /// Turns each string of a JSON text that is a qualified URI of this server into the server's own
 /// URI. A model passes the links that it was given to other tools.
 pub fn with_own_uris(json: String, prefix: &str) -> String {
-    if !json.contains("tollbook") {
+    if !may_have_qualified_uris(&json) {
         return json;
     }
     let mut edits = JsonEdits::of(&json);

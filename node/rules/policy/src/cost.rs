@@ -9,7 +9,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::detect::Detector;
+use crate::detect::{Detector, DetectorSet};
 use crate::json::{Json, Value};
 use crate::model::{Condition, Find, Predicate, ResultRule};
 use crate::parsed::ParsedLanguage;
@@ -24,11 +24,11 @@ const SLOW_PATTERN: u64 = 10_000;
 const SQL: u64 = 5_000;
 const SHELL: u64 = 5_000;
 /// Running one detector's prefilter.
-const PREFILTER: u64 = 15;
+const PREFILTER: u64 = 18;
 /// What matching and redacting add for all of a message, if it has any candidate.
 const REWRITE: u64 = 20;
 /// For each value or key, and not for each byte: selecting it, or starting one search.
-const NODE: u64 = 60;
+const NODE: u64 = 75;
 
 /// Nanoseconds for each byte.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,23 +59,49 @@ impl PlanCost {
     }
 }
 
+/// What is known about a call before it is evaluated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CallEstimate {
+    /// The longest time that the evaluation can take.
+    pub cost: Duration,
+    /// The detectors whose prefilters have found no candidate in the arguments.
+    pub ruled_out: DetectorSet,
+}
+
+impl From<Duration> for CallEstimate {
+    fn from(cost: Duration) -> Self {
+        Self { cost, ruled_out: DetectorSet::EMPTY }
+    }
+}
+
 /// Like [`PlanCost::of_call`], but detectors count only with their candidates. They are counted
-/// only if that takes no longer than `limit`.
+/// only if that takes no longer than `limit`, and once for all conditions with the same detector.
 pub(crate) fn of_scanned_call<'p>(
     worst: Duration,
     conditions: impl Iterator<Item = &'p Condition>,
     arguments: Value<'_>,
     limit: Duration,
-) -> Duration {
+) -> CallEstimate {
     let bytes = arguments.span().len();
     let detectors = Vec::from_iter(conditions.filter_map(|it| detector_of(&it.test)));
     let all = detectors.len() * bytes;
     let least = worst.saturating_sub(nanos(DETECTOR, all)) + nanos(2 * PREFILTER + REWRITE, all);
     if least > limit {
-        return worst;
+        return worst.into();
     }
-    let texts = detectors.iter().flat_map(|it| it.texts_of(arguments).map(move |text| (it, text)));
-    least + nanos(DETECTOR, texts.map(|(it, text)| it.candidate_bytes(&text)).sum())
+    let mut estimate = CallEstimate::from(least);
+    for (_, detector) in Detector::NAMED {
+        let uses = detectors.iter().filter(|it| **it == detector).count();
+        if uses == 0 {
+            continue;
+        }
+        let texts = detector.texts_of(arguments);
+        match texts.map(|text| detector.candidate_bytes(&text)).sum::<usize>() {
+            0 => estimate.ruled_out.add(detector),
+            candidate_bytes => estimate.cost += nanos(DETECTOR, uses * candidate_bytes),
+        }
+    }
+    estimate
 }
 
 /// The time to count the candidates of `results` rules in a message.

@@ -464,6 +464,9 @@ pub(crate) fn evaluate(test: &Predicate, found: Found<'_>, inputs: &CallInputs) 
         (Predicate::Parsed(test), Found::Value(value)) => {
             test.holds(value, inputs.edition).map_or(Truth::Indeterminate, Truth::from)
         }
+        (Predicate::Has(detector), Found::Value(_)) if inputs.ruled_out.has(*detector) => {
+            Truth::False
+        }
         (_, Found::Value(value)) => {
             evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
         }

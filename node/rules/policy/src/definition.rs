@@ -15,7 +15,7 @@ use crate::digest::{DocumentPart, digest_of, is_directive};
 use crate::json::{Json, ProfileLimits, Value, parse_any_numbers};
 
 /// One entry of a `tools/list`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ToolDefinition(Json);
 
 impl ToolDefinition {

@@ -56,6 +56,22 @@ pub enum Detector {
     Urls,
 }
 
+/// A set of detectors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DetectorSet(u16);
+
+impl DetectorSet {
+    pub const EMPTY: Self = Self(0);
+
+    pub(crate) const fn has(self, detector: Detector) -> bool {
+        self.0 & 1 << detector as u8 != 0
+    }
+
+    pub(crate) const fn add(&mut self, detector: Detector) {
+        self.0 |= 1 << detector as u8;
+    }
+}
+
 impl Detector {
     /// Each detector with its name in policies.
     pub const NAMED: [(&'static str, Self); 7] = [

@@ -5,6 +5,7 @@
 
 mod time;
 
+use alloc::borrow::Cow;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -13,6 +14,7 @@ use alloc::vec::Vec;
 
 pub use self::time::LocalTime;
 pub(crate) use self::time::{WEEKDAYS, minute_of_day, time_zone};
+use crate::detect::DetectorSet;
 use crate::json::{Json, Kind, ProfileLimits, Value, parse, push_quoted};
 use crate::limits::USED_CLAIMS_BYTES;
 
@@ -28,6 +30,8 @@ pub struct CallInputs {
     pub edition: ConditionEdition,
     /// Only for offline tests: whether each external check allows the call.
     pub decisions: Vec<(String, bool)>,
+    /// Detectors that cannot match anywhere in this call's arguments, so that they need not search.
+    pub ruled_out: DetectorSet,
 }
 
 /// The meaning of `sql` and `shell` conditions. A correction makes a new edition, because audits
@@ -104,6 +108,14 @@ impl CallInputs {
         self.decisions.iter().find_map(|(name, allows)| (name == check).then_some(*allows))
     }
 
+    /// The same inputs, for a call whose arguments have no candidate of these detectors.
+    pub fn ruling_out(&self, ruled_out: DetectorSet) -> Cow<'_, Self> {
+        if ruled_out == self.ruled_out {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self { ruled_out, ..self.clone() })
+    }
+
     /// No input is known.
     pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Second);
 
@@ -117,6 +129,7 @@ impl CallInputs {
                 time: None,
                 edition,
                 decisions: Vec::new(),
+                ruled_out: DetectorSet::EMPTY,
             }
         }
         static FIRST: CallInputs = only(ConditionEdition::First);

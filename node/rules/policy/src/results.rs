@@ -207,14 +207,14 @@ impl<'p> Inspection<'p> {
     pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> FilterOutcome {
         let json = reader.inspected(message);
         if self.plans().any(|plan| !plan.results.is_empty()) {
-            return self.by_rules(json.map(|json| (json, Texts::of(json.root()))));
+            return self.by_rules(json.map(DecodedMessage::of));
         }
         let root = json.map(Json::root);
         FilterOutcome {
             delivery: Delivery::Unchanged,
             finds: Vec::new(),
             // If the message does not parse, its length is an upper bound.
-            text_bytes: root.map_or(message.len(), size::of_message) as u64,
+            text_bytes: root.map_or(message.len(), |root| size::of_message(root, &[])) as u64,
             labels_place: root.and_then(LabelsInsertionPoint::of),
         }
     }
@@ -233,14 +233,14 @@ impl<'p> Inspection<'p> {
         let rules = || self.plans().flat_map(|plan| &plan.results);
         let json = reader.inspected(message)?;
         let left = limit.checked_sub(cost::of_prefilters(rules(), json))?;
-        let texts = Texts::of(json.root());
-        let texts = match rules().map(|rule| search::candidate_bytes(rule, &texts)).sum() {
+        let mut decoded = DecodedMessage::of(json);
+        match rules().map(|rule| search::candidate_bytes(rule, &decoded.texts)).sum() {
             // Only the rules for the size are left.
-            0 => Texts::default(),
-            bytes if cost::of_matching(rules(), message.len(), bytes) <= left => texts,
+            0 => decoded.texts = Texts::default(),
+            bytes if cost::of_matching(rules(), message.len(), bytes) <= left => {}
             _ => return None,
-        };
-        Some(self.by_rules(Some((json, texts))))
+        }
+        Some(self.by_rules(Some(decoded)))
     }
 
     fn guardrail_with(self, rule: &ResultRule) -> Option<&'p Guardrail> {
@@ -254,12 +254,12 @@ impl<'p> Inspection<'p> {
         self.guardrail_with(rule).map_or_else(|| rule.name.clone(), |it| it.rule_name(&rule.name))
     }
 
-    fn by_rules(self, message: Option<(&Json, Texts<'_>)>) -> FilterOutcome {
-        let json = message.as_ref().map(|(json, _)| *json);
+    fn by_rules(self, message: Option<DecodedMessage<'_>>) -> FilterOutcome {
+        let json = message.as_ref().map(|message| message.json);
         let rules = self.plans().flat_map(|plan| &plan.results);
         let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
         let (delivery, text_bytes) = match message {
-            Some((json, texts)) => evaluate(json, texts, &mut searches).unwrap_or_else(|rule| {
+            Some(message) => evaluate(message, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule.on_deny.as_deref().filter(|text| !text.trim().is_empty());
                 (Delivery::Withheld(reason.unwrap_or(&rule.name).into()), 0)
             }),
@@ -276,13 +276,26 @@ impl<'p> Inspection<'p> {
     }
 }
 
+/// A message whose strings have been unescaped once, for all rules.
+struct DecodedMessage<'d> {
+    json: &'d Json,
+    texts: Texts<'d>,
+    /// Its size, as a `size` rule counts it.
+    bytes: usize,
+}
+
+impl<'d> DecodedMessage<'d> {
+    fn of(json: &'d Json) -> Self {
+        let texts = Texts::of(json.root());
+        Self { json, bytes: size::of_message(json.root(), &texts.values), texts }
+    }
+}
+
 /// Applies the rules. Returns the delivery and its size, or the rule that blocks the message.
 fn evaluate<'p>(
-    json: &Json,
-    texts: Texts<'_>,
+    DecodedMessage { json, texts, mut bytes }: DecodedMessage<'_>,
     searches: &mut [RuleSearch<'p>],
 ) -> Result<(Delivery, usize), &'p ResultRule> {
-    let mut bytes = size::of_message(json.root());
     for search in &mut *searches {
         search.count_reasons_to_withhold(&texts, bytes);
     }

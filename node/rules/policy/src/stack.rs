@@ -14,7 +14,7 @@ use crate::guardrail::Guardrail;
 
 use crate::auto_lock::AutoLock;
 use crate::compile::{LimitRow, Plan, Policy, RuleRow};
-use crate::cost;
+use crate::cost::{self, CallEstimate};
 use crate::input_selection::NeededInputs;
 use crate::inputs::{CallInputs, LocalTime};
 use crate::json::Value;
@@ -372,10 +372,10 @@ impl PolicyStack {
     }
 
     /// Like [`Self::call_cost`], but closer if that is above `limit`. Takes at most that long.
-    pub fn scanned_call_cost(&self, tool: &str, arguments: Value<'_>, limit: Duration) -> Duration {
+    pub fn estimate_call(&self, tool: &str, arguments: Value<'_>, limit: Duration) -> CallEstimate {
         let worst = self.call_cost(tool, arguments.span().len());
         if worst <= limit {
-            return worst;
+            return worst.into();
         }
         let plans = self.policies().flat_map(|it| it.plan(tool).into_iter().chain([&it.star]));
         cost::of_scanned_call(worst, plans.flat_map(Plan::conditions), arguments, limit)

@@ -14,7 +14,7 @@ use crate::error::EngineError;
 use super::{MARK, Rocks, STATE, options, row_key, store};
 
 /// A larger set would be slower to search, and its write would delay calls.
-const ROWS_MAX: usize = 256;
+const ROWS_MAX: usize = 512;
 /// Bytes of all changes since the last write, including those that were replaced.
 const BYTES_MAX: usize = 1 << 20;
 

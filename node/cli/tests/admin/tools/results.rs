@@ -136,6 +136,39 @@ fn a_redacted_result_fits_its_listed_schema_and_the_protocol() {
 }
 
 #[test]
+fn a_repeated_list_follows_its_policy_and_its_guardrails_at_both_endpoints() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", &format!("Uses {SECRET}.")), tool("b", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    let apply = |name: &str, hidden: &[&str], tools: Value| {
+        let policy = json!({"version": "1", "default": "allow", "hide": hidden, "tools": tools});
+        fixture.run(&format!("policy apply {name} {}", fixture.file("p", &policy)), 0);
+    };
+    let expect = |count: usize, has_secret: bool| {
+        for endpoint in ["mcp/s/", "mcp/"] {
+            let [first, again] = [(); 2].map(|()| {
+                let tools = message_in(&agent.to(endpoint).list())["result"]["tools"].take();
+                let record = fixture.last("list");
+                (tools, ["offered_hash", "shown_hash"].map(|field| record[field].clone()))
+            });
+            assert_eq!(first, again);
+            let (tools, [offered_hash, shown_hash]) = first;
+            assert_eq!(tools.as_array().unwrap().len(), count, "{endpoint}");
+            assert_eq!(tools.to_string().contains(SECRET), has_secret, "{endpoint}");
+            assert_eq!(offered_hash == shown_hash, count == 2 && has_secret, "{endpoint}");
+        }
+    };
+    expect(2, true);
+    apply("s", &["b"], json!({}));
+    expect(1, true);
+    apply("central", &[], rules("*", "redact"));
+    fixture.run("guardrail attach central --all", 0);
+    expect(1, false);
+    apply("s", &[], json!({}));
+    expect(2, false);
+}
+
+#[test]
 fn an_agent_is_told_that_text_was_removed() {
     let fixture = ClusterFixture::of(1, "");
     let server = fixture.server("s", &[json!([tool("a", "")])]);

@@ -31,7 +31,7 @@ use crate::gateway::Gateway;
 use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::SESSION_ID;
 use crate::own_requests::{notification, own_id, own_info, own_request};
-use crate::read::{self, RequestFacts};
+use crate::read::{self, RequestFacts, RewrittenBody};
 use crate::sessions::merged::{
     ClientSession, MergedStream, OpenedSession, SHARED_PREFIX, ServerSession,
 };
@@ -85,7 +85,7 @@ pub(super) async fn send_on(
     (body, name): (String, Option<&str>),
     answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
-    let (call, relay) = prepare(client, &part, body, named(client, name)).await?;
+    let (call, relay) = prepare(client, &part, body.into(), named(client, name)).await?;
     answer.filter = Some(Box::new(relay));
     Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))
 }
@@ -104,13 +104,14 @@ pub(super) fn named<'c>(client: &'c AggregateClient, name: Option<&str>) -> Cow<
 pub(super) async fn prepare(
     client: &AggregateClient,
     part: &GrantPart,
-    mut body: String,
+    mut body: RewrittenBody,
     mut headers: Cow<'_, HeaderMap>,
 ) -> Result<(Call, PartRelay), Refusal> {
     let (mut relay, mut era) = (PartRelay::new(client, part), client.era());
     let mut session = client.session.clone();
     if era == Era::Modern && !speaks_modern(client, part).await {
-        (body, relay.bridged) = for_older_server(&client.gateway, body)?;
+        let (text, bridged) = for_older_server(&client.gateway, body.into_text())?;
+        (body, relay.bridged) = (text.into(), bridged);
         (session, era) = (Some(shared_session(client, part)), Era::Legacy);
         set_version(&mut headers, None);
     }
@@ -197,7 +198,7 @@ pub(super) async fn ask(
         params.insert("_meta".to_owned(), own_meta());
     }
     let (body, headers) = (own_request(method, &params.to_string()), own_headers(client, method));
-    let (call, relay) = prepare(client, part, body, Cow::Owned(headers)).await?;
+    let (call, relay) = prepare(client, part, body.into(), Cow::Owned(headers)).await?;
     let (mut answer, _pending) = ResponseSender::pair();
     let reply = (client.steps)(&client.gateway, &part.grant, call, &mut answer).await;
     Ok(relay.end(reply, false))

@@ -175,8 +175,12 @@ impl PartSubscription {
         }
         let mut edits = JsonEdits::of(message.json().text());
         edits.change(&["params", "notifications"], |_| json!(wanted).to_string());
-        let prepared =
-            servers::prepare(client, &self.part, edits.finish(), Cow::Borrowed(&client.headers));
+        let prepared = servers::prepare(
+            client,
+            &self.part,
+            edits.finish().into(),
+            Cow::Borrowed(&client.headers),
+        );
         let (call, mut relay) = prepared.await.ok()?;
         relay.qualified = self.items.iter().map(|(_, shown, _)| shown.clone()).collect();
         // The client learns of a lost subscription only by the end of its stream.

@@ -8,7 +8,9 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;
 
 use tollbook_mcp::edit::{JsonEdits, WrappedCall, quoted};
-use tollbook_mcp::names::{hash_in, shown_name, split_name, with_own_uris};
+use tollbook_mcp::names::{
+    hash_in, may_have_qualified_uris, shown_name, split_name, with_own_uris,
+};
 use tollbook_mcp::{Era, Message, ParamHeaders, reply};
 use tollbook_policy::ToolDefinition;
 
@@ -20,6 +22,7 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::forward;
 use crate::grants::GrantPart;
+use crate::read::RewrittenBody;
 use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
 use crate::sessions::list_store::ServerList;
 
@@ -150,19 +153,28 @@ pub(super) async fn call(
             if client.era() == Era::Modern {
                 Box::pin(mirror_arguments(client, &part, (&tool, wrapped), headers.to_mut())).await;
             }
-            wrapped.unwrapped(message, &tool)
+            wrapped.unwrapped(message, &tool).map(|text| with_own_uris(text, &part.prefix).into())
         }
-        None => message.params().and_then(|params| params.get("name")).map(|name| {
-            let mut edits = JsonEdits::of(message.json().text());
-            edits.set(name.raw(), quoted(&tool));
-            edits.finish()
-        }),
+        None => renamed(message, &tool, &part.prefix),
     };
-    let body = with_own_uris(body.ok_or_else(unknown)?, &part.prefix);
+    let body = body.ok_or_else(unknown)?;
     let (rewritten, mut relay) = servers::prepare(client, &part, body, headers).await?;
     relay.tool = Some((tool, shown.to_string()));
     answer.filter = Some(Box::new(relay));
     Ok(Rewritten::Call(Box::new(part.grant), Box::new(rewritten)))
+}
+
+/// The call with the server's own names for its tool, and for the URIs in its arguments.
+fn renamed(message: &Message, tool: &str, prefix: &str) -> Option<RewrittenBody> {
+    let text = message.json().text();
+    if !may_have_qualified_uris(text)
+        && let Some(renamed) = message.with_tool_name(tool)
+    {
+        return Some(RewrittenBody::Renamed(Box::new(renamed)));
+    }
+    let mut edits = JsonEdits::of(text);
+    edits.set(message.params()?.get("name")?.raw(), quoted(tool));
+    Some(with_own_uris(edits.finish(), prefix).into())
 }
 
 async fn cached(

@@ -19,7 +19,7 @@ use crate::grants::GrantPart;
 use crate::record::ledger::Listed;
 use crate::sessions::catalog::KnownList;
 use crate::sessions::list_store::{CatalogTool, ServerList, ToolText};
-use crate::sessions::prepared_lists::{PreparedList, ShownTool};
+use crate::sessions::prepared_lists::{PreparedKey, PreparedList, ShownTool};
 
 /// Which tools a view has, by their definitions.
 #[derive(Clone, Copy, Debug)]
@@ -123,8 +123,8 @@ fn view(
 ) -> ServerView {
     let accepted = gateway.replica.read(|state| accepted(state, &part, policy, list));
     let inputs = ListInputs { list, policy, prefix: &part.prefix, selection, accepted };
-    let lists = &gateway.sessions.prepared_lists;
-    let shown = lists.get_or_prepare(inputs.hash(), gateway.clock.moment(), || inputs.prepare());
+    let lists = &gateway.sessions.prepared_lists.parts;
+    let shown = lists.get_or_prepare(&inputs.key(), gateway.clock.moment(), || inputs.prepare());
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
     let listed = Listed {
         policy: Some(own_digest(policy)),
@@ -148,19 +148,16 @@ struct ListInputs<'a> {
 }
 
 impl ListInputs<'_> {
-    fn hash(&self) -> blake3::Hash {
+    fn key(&self) -> PreparedKey {
         let Self { list, policy, prefix, selection, accepted } = self;
-        let mut bytes = Vec::from(list.hash);
-        let mut add = |number: usize, text: &[u8]| {
-            bytes.extend([number, text.len()].map(usize::to_le_bytes).as_flattened());
-            bytes.extend(text);
-        };
-        add(*selection as usize, prefix.as_bytes());
-        policy.policies().for_each(|it| add(usize::MAX, &it.digest()));
+        let mut key = PreparedKey::default();
+        key.add(0, &list.hash);
+        key.add(*selection as usize, prefix.as_bytes());
+        key.add_policies(policy);
         for tool in accepted {
-            add(tool.position, tool.former_text.as_deref().unwrap_or_default().as_bytes());
+            key.add(tool.position, tool.former_text.as_deref().unwrap_or_default().as_bytes());
         }
-        blake3::hash(&bytes)
+        key
     }
 
     fn prepare(self) -> PreparedList {

@@ -101,7 +101,7 @@ impl InputSources<'_> {
                 claims,
                 time,
                 edition,
-                decisions: Vec::new(),
+                ..CallInputs::default()
             },
             recorded: DecisionInputs {
                 owner,

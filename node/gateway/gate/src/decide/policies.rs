@@ -36,7 +36,7 @@ use crate::grants::Grant;
 use crate::health::Health;
 use crate::inspect::{InspectionScope, Inspector};
 use crate::known::ValueKeys;
-use crate::limits::{CostlyWork, cost_of};
+use crate::limits::{CostlyWork, estimate};
 
 /// The cache size: all policies that can be active, their shadows, and as many former ones.
 const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
@@ -251,20 +251,23 @@ impl Policies {
                     }
                 }
                 Some(tool) => {
-                    let both =
-                        [rules, shadow.as_ref().map(|(stack, _)| stack)].into_iter().flatten();
-                    let needs_schema = both.clone().any(|rules| rules.needs_schema(&tool.name));
+                    let both = [rules, shadow.as_ref().map(|(stack, _)| stack)];
+                    let needs_schema = both.iter().flatten().any(|it| it.needs_schema(&tool.name));
                     let ids = (grant.server, grant.id);
                     let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
                     let pinned = pinned.await?;
-                    let cost = both.map(|rules| cost_of(rules, tool, calls.len())).sum();
+                    let [active, of_shadow] = both
+                        .map(|it| it.map(|it| estimate(it, tool, calls.len())).unwrap_or_default());
+                    let cost = active.cost + of_shadow.cost;
                     let turn =
                         self.costly.turn(grant.party, cost, within).await.ok_or(Refusal::Busy)?;
                     turn.run(|| {
                         decided.shadows.extend(shadowed(call, pinned.pin()));
                         let used = rules.and_then(|rules| caller.resolve(rules, call.id(), tool));
                         let inputs = caller.values(used.as_deref());
-                        let ruled = evaluate_tool(rules, call, tool, &pinned, inputs);
+                        let inputs = inputs.ruling_out(active.ruled_out);
+                        let ruled = evaluate_tool(rules, call, tool, &pinned, &inputs);
+                        drop(inputs);
                         decided.inputs.extend(used.map(|used| *used));
                         ruled
                     })?

@@ -2,7 +2,7 @@
 //! for one grant.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -27,6 +27,7 @@ use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
 use crate::record::ledger::Listed;
 use crate::sessions::hello::ClientHello;
+use crate::sessions::prepared_lists::{PreparedKey, PreparedPage};
 
 /// Fetches the server's tools, and removes those that the grant may not see. Returns the list for
 /// the audit log, the response to send once that is recorded, and whether the gateway should poll
@@ -75,8 +76,9 @@ pub(crate) async fn list(
         Filtered::Body(body) => body,
         Filtered::Event(event) => event.data.as_deref().unwrap_or_default(),
     });
-    let (filtered, needs_survey) =
+    let FilteredList { reply: filtered, hashes, needs_survey } =
         compare_and_filter(&exchange, policy, &came, (from_first, has_apps)).await?;
+    let [offered_hash, shown_hash] = hashes;
     let digest = policy.map(own_digest);
     let page = match filtered {
         // `gather` has checked that a streamed error makes no request of the client. A buffered
@@ -97,8 +99,8 @@ pub(crate) async fn list(
         offered: page.offered_count,
         shown: page.shown_count,
         is_whole: from_first && !page.has_next,
-        offered_hash: Sha256::digest(page.offered.as_bytes()).into(),
-        shown_hash: Sha256::digest(page.shown.as_bytes()).into(),
+        offered_hash,
+        shown_hash,
     };
     let reply = match before {
         Some(before) => head.body([before, page.bytes].concat()),
@@ -112,37 +114,70 @@ enum Filtered {
     Event(sse::Event),
 }
 
+/// A server's response as the client receives it.
+struct FilteredList {
+    reply: ListReply,
+    /// SHA-256 of the server's array, and of the client's.
+    hashes: [[u8; 32]; 2],
+    needs_survey: bool,
+}
+
 async fn compare_and_filter(
     exchange: &Exchange<'_>,
     policy: Option<&PolicyStack>,
     came: &Filtered,
     (is_first, has_apps): (bool, bool),
-) -> Result<(ListReply, bool), Refusal> {
+) -> Result<FilteredList, Refusal> {
     // Without a policy, no tool is shown.
     let shows = |tool: &str| policy.is_some_and(|policy| policy.shows(tool));
-    let mut filtered = filter(exchange, came, |tool| shows(tool).into())?;
-    let ListReply::Tools(page) = &mut filtered else {
-        return Ok((filtered, false));
+    let mut reply = filter(exchange, came, |tool| shows(tool).into())?;
+    let ListReply::Tools(page) = &mut reply else {
+        return Ok(FilteredList { reply, hashes: Default::default(), needs_survey: false });
     };
     let extent = PageExtent { is_first, is_last: !page.has_next };
-    let definitions = std::mem::take(&mut page.definitions);
-    let edits = policy.filter(|policy| {
-        page.shown_names.iter().any(|n| policy.inspection(Some(n)).changes_listed())
-    });
-    let edits = edits.map(|policy| (policy, definitions.clone()));
     let caller = (exchange.grant.server, Some(exchange.grant.id), has_apps);
-    let ComparedList { mut entries, needs_survey, .. } =
-        inventory::compare(exchange.gateway, caller, definitions, extent).await?;
-    if let Some((policy, definitions)) = edits {
-        edit(policy, &definitions, &mut entries);
+    let ComparedList { entries, needs_survey, .. } =
+        inventory::compare(exchange.gateway, caller, page.definitions.clone(), extent).await?;
+    let prepared = prepare(exchange.gateway, policy, page, entries);
+    let entry = |tool: &str| prepared.entries.get(tool).filter(|_| shows(tool));
+    if page.shown_names.iter().any(|name| entry(name) != Some(&ListEntry::AsListed)) {
+        reply = filter(exchange, came, |tool| entry(tool).cloned().unwrap_or(ListEntry::Absent))?;
     }
-    if page.shown_names.iter().all(|name| entries.get(name) == Some(&ListEntry::AsListed)) {
-        return Ok((filtered, needs_survey));
+    let ListReply::Tools(page) = &reply else {
+        return Err(Refusal::ListUnreadable);
+    };
+    let hash = |array: &String| Sha256::digest(array.as_bytes()).into();
+    let hashes = *prepared.hashes.get_or_init(|| [&page.offered, &page.shown].map(hash));
+    Ok(FilteredList { reply, hashes, needs_survey })
+}
+
+/// What the client gets for each tool of a page. `entries` says what pinning lets it have.
+fn prepare(
+    gateway: &Gateway,
+    policy: Option<&PolicyStack>,
+    page: &list::Page,
+    mut entries: HashMap<String, ListEntry>,
+) -> Arc<PreparedPage> {
+    let mut key = PreparedKey::default();
+    key.add(0, page.offered.as_bytes());
+    policy.inspect(|policy| key.add_policies(policy));
+    for name in &page.shown_names {
+        key.add(0, name.as_bytes());
+        match entries.get(name) {
+            None | Some(ListEntry::Absent) => key.add(0, b""),
+            Some(ListEntry::AsListed) => key.add(1, b""),
+            Some(ListEntry::Instead(definition)) => key.add(2, definition.as_bytes()),
+        }
     }
-    let filtered = filter(exchange, came, |tool| {
-        entries.remove(tool).filter(|_| shows(tool)).unwrap_or(ListEntry::Absent)
-    })?;
-    Ok((filtered, needs_survey))
+    gateway.sessions.prepared_lists.pages.get_or_prepare(&key, gateway.clock.moment(), || {
+        let edits = policy.filter(|policy| {
+            page.shown_names.iter().any(|name| policy.inspection(Some(name)).changes_listed())
+        });
+        if let Some(policy) = edits {
+            edit(policy, &page.definitions, &mut entries);
+        }
+        PreparedPage { entries, hashes: OnceLock::new() }
+    })
 }
 
 /// Applies the policy's response rules to the definitions that a client receives.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use tollbook_mcp::ToolCall;
-use tollbook_policy::PolicyStack;
+use tollbook_policy::{CallEstimate, PolicyStack};
 
 use crate::limits::shares::Party;
 
@@ -23,13 +23,13 @@ const BUSY_USERS_MAX: usize = 8;
 
 /// The estimated time to evaluate a call, if all calls of its batch are like it. They are evaluated
 /// without a pause between them.
-pub(crate) fn cost_of(policy: &PolicyStack, tool: &ToolCall<'_>, calls: usize) -> Duration {
+pub(crate) fn estimate(policy: &PolicyStack, tool: &ToolCall<'_>, calls: usize) -> CallEstimate {
     match tool.arguments {
         Some(arguments) if calls == 1 => {
-            policy.scanned_call_cost(&tool.name, arguments, INLINE_COST_MAX)
+            policy.estimate_call(&tool.name, arguments, INLINE_COST_MAX)
         }
-        Some(arguments) => policy.call_cost(&tool.name, arguments.raw().len() * calls),
-        None => Duration::ZERO,
+        Some(arguments) => policy.call_cost(&tool.name, arguments.raw().len() * calls).into(),
+        None => CallEstimate::default(),
     }
 }
 

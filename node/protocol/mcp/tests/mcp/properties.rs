@@ -279,6 +279,31 @@ proptest! {
     }
 
     #[test]
+    fn a_renamed_call_is_what_its_text_reads_as(
+        old in r"(a|_|é|\\u0062|\\n){1,6}",
+        new in r#"[a_é"\\\n]{0,5}"#,
+        is_name_first: bool,
+    ) {
+        let call = |name: &str| {
+            let mut fields = [format!(r#""name": {name}"#), r#""arguments":{"a":[1,"\n"]}"#.into()];
+            fields.rotate_left(usize::from(is_name_first));
+            let params = fields.join(",");
+            format!(r#"{{"jsonrpc":"2.0","params":{{{params}}},"id":1,"method":"tools/call"}}"#)
+        };
+        let mut reader = Reader::new(MessageLimits::DEFAULT);
+        let message = reader.read(call(&format!("\"{old}\"")).into()).unwrap();
+        let Some(renamed) = message.with_tool_name(&new) else {
+            let is_shorter = (1..=message.tool_call().unwrap().name.len()).contains(&new.len());
+            prop_assert!(!is_shorter || new.contains(['é', '"', '\\', '\n']));
+            return Ok(());
+        };
+        let edited = reader.read(call(&serde_json::to_string(&new).unwrap()).into()).unwrap();
+        prop_assert_eq!(seen(renamed.json()), seen(edited.json()));
+        prop_assert_eq!(&*renamed.tool_call().unwrap().name, &*new);
+        prop_assert_eq!(renamed.into_body(), edited.into_body());
+    }
+
+    #[test]
     fn inspecting_a_response_never_panics(text in text()) {
         let _seen = inspect(&text);
     }

@@ -99,14 +99,15 @@ struct NameEndings {
     short: Vec<u32>,
     /// A bit for the [`slot`] of each of those.
     slots: [u64; 64],
-    /// Up to eight letters of each, with the mask of their bytes.
-    long: Vec<(u64, u64)>,
+    /// Up to eight letters of each, with the mask of their bytes, by their [`bucket`].
+    long: [Vec<(u64, u64)>; 32],
 }
 
 static ENDINGS: Lazy<NameEndings> = Lazy::new(|| {
     let words = PASSWORDS.iter().chain(&KEYS).chain(&STAGES).chain(&LAST_WORDS);
     let long = words.clone().map(|word| last_letters(word.as_bytes()));
-    let long = long.map(|ending| (ending, u64::MAX >> (ending.leading_zeros() & !7))).collect();
+    let long = long.map(|ending| (ending, u64::MAX >> (ending.leading_zeros() & !7)));
+    let long = array::from_fn(|at| long.clone().filter(|it| bucket(it.0) == at).collect());
     let short = words.chain(&["_id", "-id"]).filter_map(|word| last_three(word.as_bytes()));
     let short = Vec::from_iter(short);
     let slots = array::from_fn(|word| {
@@ -132,9 +133,14 @@ pub(super) fn may_end_name(text: &[u8], end: usize) -> bool {
 impl NameEndings {
     fn has_letters(&self, name: &[u8]) -> bool {
         let letters = last_letters(name);
-        // Without an early exit, several endings are compared at once.
-        self.long.iter().fold(false, |found, (ending, mask)| found | (letters & mask == *ending))
+        let mut endings = self.long.get(bucket(letters)).into_iter().flatten();
+        endings.any(|(ending, mask)| letters & mask == *ending)
     }
+}
+
+/// A hash of the last three letters, which every ending has.
+const fn bucket(letters: u64) -> usize {
+    slot((letters & 0xff_ffff) as u32) % 32
 }
 
 /// A hash of twelve bits.

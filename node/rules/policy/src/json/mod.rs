@@ -140,6 +140,32 @@ impl Json {
         Value::at(&self.text, &self.nodes, 0)
     }
 
+    /// A copy in which a string is replaced, without parsing it again. `None` unless the new string
+    /// is printable ASCII that needs no escape, and the copy is no longer than this document.
+    pub fn with_string(&self, place: ValuePlace, new: &str) -> Option<Self> {
+        let old = self.nodes.get(place.0 as usize).filter(|node| node.kind == Kind::String)?;
+        let is_simple = |byte: u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
+        let removed = (old.end - old.start - 2).checked_sub(u32::try_from(new.len()).ok()?)?;
+        if !new.bytes().all(is_simple) {
+            return None;
+        }
+        let before = self.text.get(..=old.start as usize)?;
+        let after = self.text.get(old.end as usize - 1..)?;
+        let moved = |offset: u32| if offset >= old.end { offset - removed } else { offset };
+        let nodes = self.nodes.iter().map(|node| {
+            let is_replaced = node.start == old.start;
+            TapeNode {
+                start: moved(node.start),
+                end: moved(node.end),
+                escaped: node.escaped && !is_replaced,
+                simple: node.simple || is_replaced,
+                ..*node
+            }
+        });
+        let text = [before, new, after].concat().into();
+        Some(Self { text, nodes: nodes.collect(), depth: self.depth })
+    }
+
     /// Finds a value again, without a search. `place` must be from this document.
     #[inline]
     pub fn value_at(&self, place: ValuePlace) -> Value<'_> {

@@ -1,6 +1,7 @@
 //! Decodes the escapes of a JSON string.
 
 use alloc::string::String;
+use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::str::Chars;
@@ -25,24 +26,25 @@ impl<'d> Unescaped<'d> {
     /// are copied as whole blocks, which needs no call.
     pub(crate) fn into_text(self) -> String {
         let source = self.rest.as_str().as_bytes();
-        let mut text = Vec::with_capacity(source.len() + BLOCK_BYTES);
-        let mut from = 0;
+        let mut text = vec![0; source.len() + BLOCK_BYTES];
+        let (mut from, mut end) = (0, 0);
         self.each_escape(|written, meaning| {
-            let end = text.len() + (written.start - from);
-            match source.split_at(from).1.first_chunk::<BLOCK_BYTES>() {
-                Some(block) if written.start - from <= BLOCK_BYTES => text.extend_from_slice(block),
-                Some(_) | None => append(&mut text, source.get(from..written.start)),
+            let piece = written.start - from;
+            let block = source.split_at(from).1.first_chunk::<BLOCK_BYTES>();
+            match block.zip(text.split_at_mut(end).1.first_chunk_mut()) {
+                Some((block, place)) if piece <= BLOCK_BYTES => *place = *block,
+                Some(_) | None => copy(&mut text, end, source.get(from..written.start)),
             }
-            text.truncate(end);
-            match u8::try_from(meaning) {
-                Ok(ascii @ ..0x80) => text.push(ascii),
-                Ok(_) | Err(_) => {
-                    append(&mut text, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes()));
-                }
+            end += piece;
+            match (u8::try_from(meaning), text.get_mut(end)) {
+                (Ok(ascii @ ..0x80), Some(place)) => *place = ascii,
+                _ => copy(&mut text, end, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes())),
             }
+            end += meaning.len_utf8();
             from = written.end;
         });
-        append(&mut text, source.get(from..));
+        text.truncate(end);
+        text.extend_from_slice(source.split_at(from).1);
         String::from_utf8(text).expect("escapes begin and end between characters")
     }
 
@@ -95,8 +97,11 @@ impl Iterator for Unescaped<'_> {
 
 /// Not inlined, or the compiler would merge the copy of a block with this one of any length.
 #[inline(never)]
-fn append(text: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    text.extend_from_slice(bytes.unwrap_or_default());
+fn copy(text: &mut Vec<u8>, at: usize, bytes: Option<&[u8]>) {
+    let bytes = bytes.unwrap_or_default();
+    // Only the replacement of a malformed escape is longer than its source.
+    text.resize(text.len().max(at + bytes.len()), 0);
+    text.split_at_mut(at).1.split_at_mut(bytes.len()).0.copy_from_slice(bytes);
 }
 
 /// The character and the length of the escape that a text begins with.

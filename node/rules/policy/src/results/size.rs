@@ -3,6 +3,7 @@
 //! A text counts its bytes, without the protocol's fields around it. Everything else counts as
 //! compact JSON, so data has the same size as a map, as a list, or written into a text.
 
+use super::texts::MessageText;
 use crate::json::{Kind, Unescaped, Value};
 
 /// The fields in which the protocol carries content. Their names do not count.
@@ -89,64 +90,83 @@ fn is_signal(value: Value<'_>) -> bool {
     }
 }
 
-pub(super) fn of_message(message: Value<'_>) -> usize {
+/// Measures the values of one message.
+#[derive(Clone, Copy)]
+struct MessageScale<'t> {
+    /// The strings that are unescaped already, in document order.
+    texts: &'t [MessageText<'t>],
+}
+
+pub(super) fn of_message(message: Value<'_>, texts: &[MessageText<'_>]) -> usize {
     if message.span().len() <= SIGNAL_MESSAGE_BYTES_MAX && is_signal(message) {
         return 0;
     }
+    let scale = MessageScale { texts };
     let field = |(key, value): (Value<'_>, Value<'_>)| match key.as_str().as_deref() {
-        Some("result" | "error" | "params") => of_content(value, CONTENT_DEPTH),
+        Some("result" | "error" | "params") => scale.of_content(value, CONTENT_DEPTH),
         // The client chose the id of a response.
         Some("id") if message.get("method").is_none() => 0,
-        Some("id" | "jsonrpc" | "method") => of_data(value).saturating_sub(ENVELOPE_BYTES),
-        _ => of_field(key, value),
+        Some("id" | "jsonrpc" | "method") => scale.of_data(value).saturating_sub(ENVELOPE_BYTES),
+        _ => scale.of_field(key, value),
     };
     message.entries().map(field).sum()
 }
 
-/// The size of protocol content. An empty value counts as 1, so that many of them add up.
-fn of_content(value: Value<'_>, depth: u8) -> usize {
-    let block = |block: Value<'_>| match block.kind() {
-        Kind::Object => of_content(block, depth).max(1),
-        Kind::Array | Kind::Bool | Kind::Null | Kind::Number | Kind::String => of_data(block),
-    };
-    let field = |(key, value): (Value<'_>, Value<'_>)| match key.as_str().as_deref() {
-        Some("type" | "resultType") if WORDS.iter().any(|word| value.is_str(word)) => 0,
-        Some("isError") if value.kind() == Kind::Bool => 0,
-        Some("structuredContent") => of_data(value),
-        Some("data") if value.kind() != Kind::String => of_data(value),
-        Some(name) if CONTENT_FIELDS.contains(&name) => of_content(value, depth - 1).max(1),
-        _ => of_field(key, value),
-    };
-    match value.kind() {
-        Kind::String => of_string(value),
-        Kind::Array if depth > 0 => value.elements().map(block).sum(),
-        Kind::Object if depth > 0 => value.entries().map(field).sum(),
-        Kind::Array | Kind::Object | Kind::Null | Kind::Bool | Kind::Number => of_data(value),
+impl MessageScale<'_> {
+    /// The size of protocol content. An empty value counts as 1, so that many of them add up.
+    fn of_content(self, value: Value<'_>, depth: u8) -> usize {
+        let block = |block: Value<'_>| match block.kind() {
+            Kind::Object => self.of_content(block, depth).max(1),
+            Kind::Array | Kind::Bool | Kind::Null | Kind::Number | Kind::String => {
+                self.of_data(block)
+            }
+        };
+        let field = |(key, value): (Value<'_>, Value<'_>)| match key.as_str().as_deref() {
+            Some("type" | "resultType") if WORDS.iter().any(|word| value.is_str(word)) => 0,
+            Some("isError") if value.kind() == Kind::Bool => 0,
+            Some("structuredContent") => self.of_data(value),
+            Some("data") if value.kind() != Kind::String => self.of_data(value),
+            Some(name) if CONTENT_FIELDS.contains(&name) => {
+                self.of_content(value, depth - 1).max(1)
+            }
+            _ => self.of_field(key, value),
+        };
+        match value.kind() {
+            Kind::String => self.of_string(value),
+            Kind::Array if depth > 0 => value.elements().map(block).sum(),
+            Kind::Object if depth > 0 => value.entries().map(field).sum(),
+            Kind::Array | Kind::Object | Kind::Null | Kind::Bool | Kind::Number => {
+                self.of_data(value)
+            }
+        }
     }
-}
 
-/// The depth of a message bounds the recursion.
-fn of_data(value: Value<'_>) -> usize {
-    // Each part is followed by a comma or by the closing bracket.
-    let parts: usize = match value.kind() {
-        Kind::String => return of_string(value) + 2,
-        Kind::Null | Kind::Bool | Kind::Number => return value.span().len(),
-        Kind::Array => value.elements().map(|one| of_data(one) + 1).sum(),
-        Kind::Object => value.entries().map(|(key, one)| of_field(key, one)).sum(),
-    };
-    1 + parts.max(1)
-}
+    /// The depth of a message bounds the recursion.
+    fn of_data(self, value: Value<'_>) -> usize {
+        // Each part is followed by a comma or by the closing bracket.
+        let parts: usize = match value.kind() {
+            Kind::String => return self.of_string(value) + 2,
+            Kind::Null | Kind::Bool | Kind::Number => return value.span().len(),
+            Kind::Array => value.elements().map(|one| self.of_data(one) + 1).sum(),
+            Kind::Object => value.entries().map(|(key, one)| self.of_field(key, one)).sum(),
+        };
+        1 + parts.max(1)
+    }
 
-/// The size of a field, including its colon and comma.
-fn of_field(key: Value<'_>, value: Value<'_>) -> usize {
-    of_data(key) + of_data(value) + 2
-}
+    /// The size of a field, including its colon and comma.
+    fn of_field(self, key: Value<'_>, value: Value<'_>) -> usize {
+        self.of_data(key) + self.of_data(value) + 2
+    }
 
-/// The size of a string, unescaped and without its quotes.
-fn of_string(value: Value<'_>) -> usize {
-    if value.is_escaped() {
-        value.chars().map_or(0, Unescaped::utf8_bytes)
-    } else {
-        value.span().len() - 2
+    /// The size of a string, unescaped and without its quotes.
+    fn of_string(self, value: Value<'_>) -> usize {
+        if !value.is_escaped() {
+            return value.span().len() - 2;
+        }
+        let at = self.texts.binary_search_by_key(&value.offset(), |text| text.span.start);
+        match at.ok().and_then(|at| self.texts.get(at)) {
+            Some(decoded) => decoded.text.len(),
+            None => value.chars().map_or(0, Unescaped::utf8_bytes),
+        }
     }
 }

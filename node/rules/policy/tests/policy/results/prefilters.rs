@@ -1,14 +1,16 @@
 //! A prefilter must not change what its detector finds. Generated texts have planted, escaped and
 //! split secrets, and many near matches.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use tollbook_policy::{Detector, ResultReader};
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{CallInputs, Detector, DetectorSet, Pin, PolicyStack, ResultReader, Verdict};
 
-use super::{pattern, policy, redact};
+use super::{check, document, pattern, policy, redact};
 
 /// For a number of texts, the start of the SHA-256 of all matches, as version 1.1.0 finds them.
 const USUAL: (usize, u64) = (20_000, 0xf537_9f10_0cf1_6d37);
@@ -162,4 +164,24 @@ fn a_long_result_is_filtered_inline_unless_it_has_many_candidates() {
         assert!(!is_inline(&"key=a@b\u{200b}W1234567".repeat(1500)));
         assert!((0..50).filter(|_| is_inline(&(texts.text() + &ordinary))).count() >= 30);
     }
+}
+
+#[test]
+fn long_arguments_are_decided_alike_with_and_without_their_estimate() {
+    let has = |detector| json!({"conditions": [{"path": "args", "op": "has", "value": detector}]});
+    let rules = json!({"deny_if": [has("secrets_v2"), has("cards")]});
+    let stack = PolicyStack::from(Arc::new(check(&document(&rules)).unwrap()));
+    let (mut texts, mut skipped, mut denied) = (TextGenerator::new(), 0, 0);
+    for _ in 0..500 {
+        let arguments = json!({"notes": ["Nothing to see. ".repeat(500), texts.text()]});
+        let arguments = parse(arguments.to_string(), &ProfileLimits::CALL).unwrap();
+        let ruled_out = stack.estimate_call("t", arguments.root(), INLINE_LIMIT).ruled_out;
+        let decide =
+            |inputs| stack.decide_with("t", Some(arguments.root()), Pin::Free(None), inputs);
+        let (verdict, _) = decide(CallInputs::UNKNOWN);
+        assert_eq!(decide(&CallInputs::UNKNOWN.ruling_out(ruled_out)).0, verdict);
+        skipped += usize::from(ruled_out != DetectorSet::EMPTY);
+        denied += usize::from(matches!(verdict, Verdict::Deny(_)));
+    }
+    assert!(skipped > 100 && denied > 100, "{skipped} {denied}");
 }
