@@ -13,9 +13,17 @@ const LEVEL: i32 = 1;
 const WINDOW_LOG_MAX: u32 = 23;
 
 pub(crate) fn compress(bytes: &[u8]) -> Result<Vec<u8>, ArchiveError> {
+    let mut compressed = Vec::new();
+    compress_into(bytes, &mut compressed).map(|()| compressed)
+}
+
+/// Replaces the content of a buffer.
+pub(crate) fn compress_into(bytes: &[u8], buffer: &mut Vec<u8>) -> Result<(), ArchiveError> {
+    buffer.clear();
+    buffer.reserve(zstd::zstd_safe::compress_bound(bytes.len()));
     let compressed = zstd::bulk::Compressor::new(LEVEL).and_then(|mut compressor| {
         compressor.set_parameter(CParameter::ChecksumFlag(true))?;
-        compressor.compress(bytes)
+        compressor.compress_to_buffer(bytes, buffer).map(drop)
     });
     compressed.map_err(|error| ArchiveError::Store(format!("cannot compress an object: {error}")))
 }

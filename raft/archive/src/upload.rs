@@ -21,7 +21,7 @@ use tollbook_audit::{Micros, layout as local};
 use tollbook_state::codec;
 
 pub use self::day_keys::{DayKeyChanges, DayKeyWriter, StateRows};
-use self::payloads::PayloadPosition;
+use self::payloads::{PayloadBuffers, PayloadPosition};
 pub use self::points::PointWriter;
 use crate::archive::{Archive, FrameEnd};
 use crate::compression::compress;
@@ -87,6 +87,7 @@ pub struct Uploader {
     archive: Archive,
     records: Option<RecordPosition>,
     payloads: Option<PayloadPosition>,
+    payload_buffers: PayloadBuffers,
     /// The size of the last checkpoint that this uploader has stored.
     checkpoint: u64,
     /// The last segment whose trust file this uploader has stored.
@@ -118,18 +119,8 @@ impl Archive {
         Ok(self.record_position()?.map_or(0, |at| at.end.next))
     }
 
-    pub(crate) fn create_part(
-        &self,
-        key: &str,
-        bytes: &[u8],
-        lock: Option<Duration>,
-    ) -> Result<(), ArchiveError> {
-        let compressed = compress(bytes)?;
-        let is_new = match lock {
-            Some(_) => self.store.create(key, &compressed, lock)?,
-            None => self.create(key, &compressed)?,
-        };
-        is_new.then_some(()).ok_or(ArchiveError::OtherWriter)
+    fn create_part(&self, key: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
+        self.create(key, &compress(bytes)?)?.then_some(()).ok_or(ArchiveError::OtherWriter)
     }
 }
 
@@ -141,6 +132,7 @@ impl Uploader {
             records: archive.record_position()?,
             archive,
             payloads: None,
+            payload_buffers: PayloadBuffers::default(),
             checkpoint: 0,
             trusted: None,
             beginning: 0,
@@ -216,7 +208,7 @@ impl Uploader {
         let end = FrameEnd::after(Some(at.end), &bytes);
         let end = end.ok_or(ArchiveError::LocalRecord(at.end.next))?;
         let key = ArchivedFile::Segment(at.segment).part_key(&self.archive.log, at.offset);
-        self.archive.create_part(&key, &bytes, None)?;
+        self.archive.create_part(&key, &bytes)?;
         Ok(RecordPosition { segment: at.segment, offset: at.offset + bytes.len() as u64, end })
     }
 }

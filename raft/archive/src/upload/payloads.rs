@@ -9,6 +9,7 @@ use tollbook_audit::payload::{
 
 use super::{UploadSource, Uploader};
 use crate::archive::Archive;
+use crate::compression::compress_into;
 use crate::error::ArchiveError;
 use crate::layout::{ArchivedFile, FileKind, PART_BYTES_MAX};
 use crate::required::time_of;
@@ -32,6 +33,20 @@ pub(super) struct PayloadPosition {
     deleted_before: u64,
 }
 
+/// The memory of one part, which is kept while uploads have payloads. New memory would cost more in
+/// page faults than the upload does.
+#[derive(Default)]
+pub(super) struct PayloadBuffers {
+    bytes: Vec<u8>,
+    compressed: Vec<u8>,
+}
+
+impl std::fmt::Debug for PayloadBuffers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PayloadBuffers").finish_non_exhaustive()
+    }
+}
+
 impl Archive {
     fn payload_position(&self) -> Result<PayloadPosition, ArchiveError> {
         let Some(file) = self.files(FileKind::Payloads)?.pop() else {
@@ -51,6 +66,7 @@ struct PendingPayloads<'a> {
     source: &'a UploadSource<'a>,
     at: PayloadPosition,
     bytes: Vec<u8>,
+    compressed: Vec<u8>,
     /// The index of the last record with a payload in `bytes`.
     newest: u64,
 }
@@ -87,8 +103,10 @@ impl PendingPayloads<'_> {
             let length = self.bytes.len().min(usize::try_from(PART_BYTES_MAX).unwrap_or(0));
             let key =
                 ArchivedFile::Payloads(self.at.file).part_key(&self.archive.log, self.at.offset);
-            let part = self.bytes.get(..length).unwrap_or_default();
-            self.archive.create_part(&key, part, Some(self.lock()?))?;
+            compress_into(self.bytes.get(..length).unwrap_or_default(), &mut self.compressed)?;
+            if !self.archive.store.create(&key, &self.compressed, Some(self.lock()?))? {
+                return Err(ArchiveError::OtherWriter);
+            }
             self.bytes.drain(..length);
             self.at.offset += length as u64;
         }
@@ -118,8 +136,9 @@ impl Uploader {
         source: &UploadSource<'_>,
     ) -> Result<Option<u64>, ArchiveError> {
         let at = self.payloads.map_or_else(|| self.archive.payload_position(), Ok)?;
+        let PayloadBuffers { bytes, compressed } = std::mem::take(&mut self.payload_buffers);
         let mut pending =
-            PendingPayloads { archive: &self.archive, source, at, bytes: Vec::new(), newest: 0 };
+            PendingPayloads { archive: &self.archive, source, at, bytes, compressed, newest: 0 };
         let local = dir::segments(source.data).map_err(ArchiveError::at(source.data))?;
         let from = at.record.max(expired_before(source.data));
         let from = from.max(local.first().copied().unwrap_or(0));
@@ -142,6 +161,10 @@ impl Uploader {
         pending.at.record = next;
         pending.at.waits += u32::from(damaged.is_some());
         self.payloads = Some(pending.at);
+        if pending.newest > 0 {
+            let PendingPayloads { bytes, compressed, .. } = pending;
+            self.payload_buffers = PayloadBuffers { bytes, compressed };
+        }
         Ok(damaged)
     }
 

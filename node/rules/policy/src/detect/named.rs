@@ -163,7 +163,11 @@ fn name_end_before_space(text: &[u8], at: usize) -> Option<usize> {
 #[inline]
 fn name_end_before_sign(text: &[u8], separator: usize) -> usize {
     let is_gap = |b| matches!(b, b' ' | b'\t' | b'"' | b'\'' | b'`' | b']' | b'*');
-    run_start(text, separator.saturating_sub(NAME_BYTES_MAX)..separator, is_gap)
+    match before(text, separator) {
+        // A key of JSON, for which the loop's end would be mispredicted.
+        [.., b'a'..=b'z', b'"'] => separator - 1,
+        _ => run_start(text, separator.saturating_sub(NAME_BYTES_MAX)..separator, is_gap),
+    }
 }
 
 fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {

@@ -122,7 +122,10 @@ static ENDINGS: Lazy<NameEndings> = Lazy::new(|| {
 #[inline(always)]
 pub(super) fn may_end_name(text: &[u8], end: usize) -> bool {
     let endings = Lazy::get(&ENDINGS);
-    let stem_end = run_start(text, end.saturating_sub(4)..end, |b| b.is_ascii_digit() || b == b'_');
+    let stem_end = match before(text, end) {
+        [.., b'a'..=b'z'] => end,
+        _ => run_start(text, end.saturating_sub(4)..end, |b| b.is_ascii_digit() || b == b'_'),
+    };
     last_three(before(text, stem_end)).is_some_and(|last| {
         endings.slots.get(slot(last) / 64).is_some_and(|bits| bits >> (slot(last) % 64) & 1 == 1)
             && endings.has_letters(part(text, end.saturating_sub(2 * NAME_BYTES_MAX + 1)..end))
