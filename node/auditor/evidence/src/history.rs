@@ -461,6 +461,11 @@ impl History {
         self.times.get(at).map(|(t, _)| *t)
     }
 
+    /// The times of the first record and of the last.
+    pub(crate) fn time_span(&self) -> (u64, u64) {
+        self.span.unwrap_or_default()
+    }
+
     /// The time before which calls may have been made that this log does not have.
     pub(crate) fn calls_known_from(&self) -> u64 {
         match (self.beginning, self.span) {

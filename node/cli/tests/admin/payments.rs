@@ -82,6 +82,32 @@ fn a_repeat_needs_approval_from_someone_who_has_not_changed_the_payee() {
 }
 
 #[test]
+fn a_budget_counts_one_currency_and_nobody_approves_what_it_denies() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &tools());
+    let budget = json!({
+        "conditions": [{"path": "args.currency", "op": "eq", "value": "EUR"}],
+        "counter": "eur", "window": "month", "scope": "owner", "max": 100,
+        "increment_from": "args.amount", "on_deny": "The budget is spent.",
+    });
+    let asks = json!({"conditions": [{"path": "args.full", "op": "exists"}], "ask": "1m"});
+    let agent = fixture.agent("s", &json!({"pay": {"deny_if": [asks], "limits": [budget]}}));
+    for (arguments, expected) in [
+        (json!({"currency": "JPY", "amount": 9000}), "ran"),
+        (json!({"currency": "EUR", "amount": 60}), "ran"),
+        (json!({"currency": "EUR", "amount": 41}), "The budget is spent."),
+        (json!({"amount": 1}), "The argument `currency` is missing."),
+        (json!({"currency": "EUR", "full": true}), "Give the amount that a quota counts"),
+        (json!({"currency": "EUR", "amount": 101, "full": true}), "The budget is spent."),
+        (json!({"currency": "EUR", "amount": 40, "full": true}), "[APPROVAL NEEDED]"),
+        (json!({"currency": "EUR", "amount": 40}), "ran"),
+    ] {
+        assert_has(&agent.call("pay", &arguments), expected);
+    }
+    assert_has(&recheck(&fixture.nodes[0], &fixture.home.path().join("backup")), "3 confirmed");
+}
+
+#[test]
 fn a_restore_keeps_marks_and_says_if_it_cannot() {
     let fixture = ClusterFixture::of(1, "");
     fixture.server("s", &tools());

@@ -31,9 +31,9 @@ use crate::path::{Found, Path, read};
 pub struct Policy {
     pub(crate) default: DefaultAction,
     /// Sorted by [`by_length`].
-    hide: Box<[Box<str>]>,
+    pub(crate) hide: Box<[Box<str>]>,
     /// Sorted by [`by_length`] of the names.
-    tools: Box<[(Box<str>, Plan)]>,
+    pub(crate) tools: Box<[(Box<str>, Plan)]>,
     /// The rules of `*`, which apply to every tool.
     pub(crate) star: Plan,
     methods: Methods,
@@ -116,10 +116,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The conditions of all rules.
+    /// The conditions of all rules and limits.
     pub(crate) fn conditions(&self) -> impl Iterator<Item = &Condition> {
-        let rules = self.require.iter().chain(&self.deny_if);
-        rules.chain(&self.deferred).flat_map(|rule| &rule.conditions)
+        let rules = self.require.iter().chain(&self.deny_if).chain(&self.deferred);
+        let of_limits = self.limits.iter().flat_map(|limit| &limit.conditions);
+        rules.flat_map(|rule| &rule.conditions).chain(of_limits.map(|(_, condition)| condition))
     }
 
     pub(crate) fn inspects(&self) -> bool {
@@ -161,6 +162,8 @@ impl RulePlan {
 #[derive(Debug)]
 pub(crate) struct LimitPlan {
     pub(crate) row: u32,
+    /// Each with its row of the rules, which names it if it cannot be evaluated.
+    pub(crate) conditions: Vec<(u32, Condition)>,
     pub(crate) amount: Amount,
     pub(crate) decimals: u8,
 }
@@ -497,10 +500,8 @@ impl RowTables {
         for (index, rule) in results.iter_mut().enumerate() {
             rule.name = format!("{shown}/results/{index}");
         }
-
-        let rules = require.iter().chain(&deny_if).chain(&deferred);
-        Plan {
-            cost: PlanCost::of(rules.flat_map(|rule| &rule.conditions), schema.is_some(), &results),
+        let plan = Plan {
+            cost: PlanCost::default(),
             deny,
             only,
             require,
@@ -513,7 +514,8 @@ impl RowTables {
             wrap,
             remember,
             marks: self.marks(marks, &shown, &pointer),
-        }
+        };
+        Plan { cost: PlanCost::of(plan.conditions(), schema.is_some(), &plan.results), ..plan }
     }
 
     fn marks(&mut self, marks: Vec<MarkPlan>, shown: &str, pointer: &str) -> Vec<(u32, MarkPlan)> {
@@ -576,7 +578,8 @@ impl RowTables {
         (rule, pointer): (String, String),
         deferred: &mut Vec<RulePlan>,
     ) -> LimitPlan {
-        let Limit { counter, window, scope, max, decimals, ask, amount, on_deny } = limit;
+        let Limit { conditions, counter, window, scope, max, decimals, ask, amount, on_deny } =
+            limit;
         let row = u32::try_from(self.limits.len()).expect("a policy's bytes bound its limits");
         if ask.is_some() {
             deferred.push(RulePlan {
@@ -586,6 +589,11 @@ impl RowTables {
                 ..RulePlan::default()
             });
         }
+        let with_row = |(place, condition): (usize, Condition)| {
+            let name = format!("{rule}/{}-{}", condition.path.text, condition.operator.name());
+            (self.rule((name, format!("{pointer}/conditions/{place}")), None), condition)
+        };
+        let conditions = conditions.into_iter().enumerate().map(with_row).collect();
         let message = on_deny.map(String::from);
         let counter = counter_name(&counter, decimals);
         self.limits.push(LimitRow {
@@ -598,7 +606,7 @@ impl RowTables {
             max,
             asks: ask.is_some(),
         });
-        LimitPlan { row, amount, decimals }
+        LimitPlan { row, conditions, amount, decimals }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::json::Value;
 use crate::known::{SetDefinition, TestedValue, ValueTest};
 use crate::marks::CallMarks;
 use crate::model::{Scope, Window};
-use crate::verdict::{Cause, Deferred, Permit, Pin, Verdict};
+use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 
 /// The usage so far, for one grant, server and owner, at a fixed point in time.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,8 @@ impl Counters {
         test.unknown(has).next()
     }
 
-    /// The deferred rule that stops a permitted call. No approvals are granted here.
+    /// The deferred rule that stops a permitted call. No approvals are granted here, and none is
+    /// requested for a call that a limit would deny in every window.
     pub(crate) fn stopped_by<'p>(
         &self,
         policy: &Policy,
@@ -76,10 +77,15 @@ impl Counters {
         };
         let matches =
             |rule: &&Deferred| self.matches(rule, permit.marks()) && rule.limit.is_none_or(exceeds);
-        let matching = permit.deferred().iter().filter(matches);
-        matching.min_by_key(|rule| {
+        let asks = |rule: &&Deferred| {
             rule.ask.is_some() && !rule.indeterminate && !self.lacks_decision(rule)
-        })
+        };
+        let denies_anyway = |charge: &Charge| {
+            let row = policy.limits().get(charge.limit as usize);
+            row.is_some_and(|row| charge.amount.is_none_or(|amount| amount > row.max && !row.asks))
+        };
+        let first = permit.deferred().iter().filter(matches).min_by_key(asks);
+        first.filter(|rule| !(asks(rule) && permit.charges().iter().any(denies_anyway)))
     }
 
     /// Whether a rule matches, apart from its limit. `left` has the call's own marks.

@@ -94,9 +94,13 @@ impl Policy {
                 return Verdict::Deny(cause);
             }
         }
-        let limits = plans.into_iter().flatten().flat_map(|plan| &plan.limits);
-        let charges = limits.map(|limit| charge(limit, arguments)).collect();
-        let mut permit = Permit::new(charges);
+        let mut permit = Permit::new(Vec::new());
+        for limit in plans.into_iter().flatten().flat_map(|plan| &plan.limits) {
+            match charge(limit, arguments, inputs) {
+                Ok(charge) => permit.charges.extend(charge),
+                Err(rule) => return Verdict::Deny(Cause::Rule { rule, indeterminate: true }),
+            }
+        }
         if self.controls_tools() {
             // `for_each` compiles the iterator chain to plain loops; `extend` does not.
             deferred(plans)
@@ -340,7 +344,43 @@ fn first_matching(
     })
 }
 
-pub(crate) fn charge(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge {
+/// `None` if the limit does not apply to the call. The error is the row of a condition that cannot
+/// be evaluated.
+#[inline]
+pub(crate) fn charge(
+    limit: &LimitPlan,
+    arguments: Option<Value<'_>>,
+    inputs: &CallInputs,
+) -> Result<Option<Charge>, u32> {
+    let mut doubtful = None;
+    for (row, condition) in &limit.conditions {
+        match selects_call(condition, arguments, inputs) {
+            Truth::True => {}
+            Truth::False => return Ok(None),
+            Truth::Indeterminate => doubtful = doubtful.or(Some(*row)),
+        }
+    }
+    doubtful.map_or_else(|| Ok(Some(amount_of(limit, arguments))), Err)
+}
+
+/// For a limit. The server chooses the value of a missing argument, and a batch is charged whole,
+/// so neither a missing value nor elements that disagree say whether the limit applies.
+fn selects_call(condition: &Condition, arguments: Option<Value<'_>>, inputs: &CallInputs) -> Truth {
+    let mut truth = None;
+    _ = for_each(root(arguments), &condition.path.steps, &mut |end| {
+        let own = match (end, &condition.test) {
+            (PathEnd::NoElements, _) => return ControlFlow::Continue(()),
+            (PathEnd::At(found), test @ Predicate::Exists(_))
+            | (PathEnd::At(found @ Found::Value(_)), test) => evaluate(test, found, inputs),
+            (PathEnd::At(Found::Absent | Found::Indeterminate), _) => Truth::Indeterminate,
+        };
+        truth = Some(if truth.is_none_or(|all| all == own) { own } else { Truth::Indeterminate });
+        ControlFlow::Continue(())
+    });
+    truth.unwrap_or(Truth::Indeterminate)
+}
+
+fn amount_of(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge {
     let amount = match &limit.amount {
         Amount::Fixed(amount) => Some(*amount),
         Amount::From(path) => match read(arguments, &path.steps) {
@@ -389,7 +429,7 @@ pub(crate) fn holds_throughout(
 }
 
 /// For `deny_if`: true if true for any element, otherwise indeterminate if any element is.
-fn holds_somewhere(
+pub(crate) fn holds_somewhere(
     condition: &Condition,
     arguments: Option<Value<'_>>,
     inputs: &CallInputs,
@@ -464,8 +504,8 @@ pub(crate) fn evaluate(test: &Predicate, found: Found<'_>, inputs: &CallInputs) 
         (Predicate::Parsed(test), Found::Value(value)) => {
             test.holds(value, inputs.edition).map_or(Truth::Indeterminate, Truth::from)
         }
-        (Predicate::Has(detector), Found::Value(_)) if inputs.ruled_out.has(*detector) => {
-            Truth::False
+        (Predicate::Has(detector), Found::Value(value)) => {
+            Truth::from(!inputs.ruled_out.has(*detector) && detector.is_in(value, inputs.edition))
         }
         (_, Found::Value(value)) => {
             evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
@@ -504,7 +544,8 @@ pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool>
             (text.len() <= limits::URL_OR_PATH_BYTES).then(|| directories.have(&text))
         }
         Predicate::Parsed(test) => test.holds(value, ConditionEdition::default()),
-        Predicate::Has(detector) => Some(detector.is_in(value)),
+        // Only claims and lints get here, and keep their first meaning.
+        Predicate::Has(detector) => Some(detector.is_in(value, ConditionEdition::First)),
         Predicate::Seen(_) | Predicate::NotKnown(_) => Some(true),
         Predicate::Exists(_) | Predicate::Input(_) => None,
     }

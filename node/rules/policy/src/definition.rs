@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use self::steering::KnownNames;
 use crate::detect::Detector;
 use crate::digest::{DocumentPart, digest_of, is_directive};
+use crate::inputs::ConditionEdition;
 use crate::json::{Json, ProfileLimits, Value, parse_any_numbers};
 
 /// One entry of a `tools/list`.
@@ -117,12 +118,13 @@ impl ToolDefinition {
 
 /// The depth of the document bounds the recursion.
 fn has_hidden(value: Value<'_>) -> bool {
+    let is_in = |text: Value<'_>| Detector::Hidden.is_in(text, ConditionEdition::default());
     let in_field = |(key, member): (Value<'_>, Value<'_>)| {
         let is_plain_pattern =
             key.is_str("pattern") && member.as_str().is_some_and(|pattern| pattern.is_ascii());
-        !is_plain_pattern && (Detector::Hidden.is_in(key) || has_hidden(member))
+        !is_plain_pattern && (is_in(key) || has_hidden(member))
     };
-    (value.as_str().is_some() && Detector::Hidden.is_in(value))
+    (value.as_str().is_some() && is_in(value))
         || value.elements().any(has_hidden)
         || value.entries().any(in_field)
 }

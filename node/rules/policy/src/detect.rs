@@ -28,9 +28,11 @@ use regex_automata::MatchKind;
 use regex_automata::util::lazy::Lazy;
 use regex_automata::util::prefilter::Prefilter;
 
+use self::cards::CardSearch;
 use self::escapes::{Decoded, Encodings};
 pub(crate) use self::hidden::is_invisible;
 pub(crate) use self::urls::is_listed;
+use crate::inputs::ConditionEdition;
 use crate::json::Value;
 use crate::scan;
 
@@ -45,10 +47,14 @@ pub(crate) type Show<'s> = &'s mut dyn FnMut(Range<usize>);
 pub enum Detector {
     /// Payment card numbers.
     Cards,
+    /// `Cards`, plus more networks' ranges.
+    CardsV2,
     Emails,
     /// Invisible characters.
     Hidden,
     Ibans,
+    /// `Ibans`, plus numbers with a space after the country, or with dots between their groups.
+    IbansV2,
     /// Private keys, and a short, frozen list of token formats.
     Secrets,
     /// `Secrets`, plus the keys of many more services, and values whose name marks them as secret.
@@ -74,7 +80,7 @@ impl DetectorSet {
 
 impl Detector {
     /// Each detector with its name in policies.
-    pub const NAMED: [(&'static str, Self); 7] = [
+    pub const NAMED: [(&'static str, Self); 9] = [
         ("secrets", Self::Secrets),
         ("secrets_v2", Self::SecretsV2),
         ("hidden", Self::Hidden),
@@ -82,18 +88,40 @@ impl Detector {
         ("emails", Self::Emails),
         ("cards", Self::Cards),
         ("ibans", Self::Ibans),
+        ("cards_v2", Self::CardsV2),
+        ("ibans_v2", Self::IbansV2),
     ];
 
     /// Calls `show` for each match, from left to right. Matches never overlap or split an escape
     /// sequence.
     pub fn each(self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
+        self.each_by(ConditionEdition::default(), text, show);
+    }
+
+    /// Like [`Self::each`], as this edition of the conditions finds them.
+    pub fn each_by(
+        self,
+        edition: ConditionEdition,
+        text: &str,
+        show: &mut dyn FnMut(Range<usize>),
+    ) {
         match self {
             Self::Emails => Decoded::of(text, Encodings::All).search(emails::each, show),
-            Self::Cards => {
+            Self::Cards | Self::CardsV2 => {
+                let search = CardSearch {
+                    is_v2: self == Self::CardsV2,
+                    skips_ibans: edition >= ConditionEdition::Third,
+                };
                 let text = cards::without_stripe_markers(text);
-                Decoded::of(&text, Encodings::All).search(cards::each, show);
+                Decoded::of(&text, Encodings::All)
+                    .search(|text, show| search.each(text, show), show);
             }
-            Self::Ibans => Decoded::of(text, Encodings::All).search(ibans::each, show),
+            Self::Ibans | Self::IbansV2 => {
+                let each = |text: &str, show: Show<'_>| {
+                    ibans::each(text.as_bytes(), self == Self::IbansV2, show);
+                };
+                Decoded::of(text, Encodings::All).search(each, show);
+            }
             Self::Hidden => hidden::each(text, show),
             Self::Secrets => secrets::each(text, false, show),
             Self::SecretsV2 => secrets::each(text, true, show),
@@ -106,11 +134,13 @@ impl Detector {
         let decoded = |encodings| Decoded::of(text, encodings).text;
         match self {
             Self::Emails => words_from(&decoded(Encodings::All), &emails::AT_SIGN),
-            Self::Cards => {
+            Self::Cards | Self::CardsV2 => {
                 let text = cards::without_stripe_markers(text);
                 cards::candidate_bytes(&Decoded::of(&text, Encodings::All).text)
             }
-            Self::Ibans => ibans::candidate_bytes(&decoded(Encodings::All)),
+            Self::Ibans | Self::IbansV2 => {
+                ibans::candidate_bytes(decoded(Encodings::All).as_bytes(), self == Self::IbansV2)
+            }
             Self::Hidden => hidden::candidates(text) * CANDIDATE_BYTES,
             Self::Secrets => secrets::candidates(text, false) * CANDIDATE_BYTES,
             Self::SecretsV2 => secrets::candidates(text, true) * CANDIDATE_BYTES,
@@ -119,17 +149,22 @@ impl Detector {
     }
 
     /// Whether any string or key of a value has a match.
-    pub(crate) fn is_in(self, value: Value<'_>) -> bool {
+    pub(crate) fn is_in(self, value: Value<'_>, edition: ConditionEdition) -> bool {
         self.texts_of(value).any(|text| {
             let mut found = false;
-            self.each(&text, &mut |_| found = true);
+            self.each_by(edition, &text, &mut |_| found = true);
             found
         })
     }
 
-    /// The strings and keys of a value. A card number can also be a number.
+    /// Only a card number can also be a JSON number.
+    pub(crate) const fn reads_numbers(self) -> bool {
+        matches!(self, Self::Cards | Self::CardsV2)
+    }
+
+    /// The strings and keys of a value, and its numbers if they can match.
     pub(crate) fn texts_of(self, value: Value<'_>) -> impl Iterator<Item = Cow<'_, str>> {
-        let numbers = (self == Self::Cards).then(|| value.numbers()).into_iter().flatten();
+        let numbers = self.reads_numbers().then(|| value.numbers()).into_iter().flatten();
         value.strings().chain(numbers.map(Into::into))
     }
 }

@@ -3,8 +3,9 @@
 
 use alloc::vec::Vec;
 
-use crate::compile::{Plan, Policy};
+use crate::compile::{LimitPlan, Plan, Policy};
 use crate::decide::charge;
+use crate::inputs::CallInputs;
 use crate::json::Value;
 use crate::marks::CallMarks;
 use crate::verdict::Charge;
@@ -19,7 +20,7 @@ pub struct CallEffects {
 }
 
 impl Policy {
-    fn plans_of(&self, tool: &str) -> impl Iterator<Item = &Plan> {
+    pub(crate) fn plans_of(&self, tool: &str) -> impl Iterator<Item = &Plan> {
         self.plan(tool).into_iter().chain([&self.star])
     }
 
@@ -45,8 +46,12 @@ impl Policy {
     /// `arguments` is `None` if they are unknown.
     pub fn effects(&self, tool: &str, arguments: Option<Value<'_>>) -> CallEffects {
         let limits = self.plans_of(tool).flat_map(|plan| &plan.limits);
+        let charge_of = |limit: &LimitPlan| {
+            let unknown = Some(Charge { limit: limit.row, amount: None });
+            charge(limit, arguments, CallInputs::UNKNOWN).unwrap_or(unknown)
+        };
         let charges = match arguments {
-            Some(_) => limits.map(|limit| charge(limit, arguments)).collect(),
+            Some(_) => limits.filter_map(charge_of).collect(),
             None => self.possible_charges(tool),
         };
         let mut effects = CallEffects { charges, ..CallEffects::default() };

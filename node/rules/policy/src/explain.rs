@@ -11,6 +11,7 @@ use crate::decide::{is_oversized, matching_elements, or_empty, steps_in_element}
 use crate::finding::escaped;
 use crate::inputs::CallInputs;
 use crate::json::Value;
+use crate::limits::MARKS_PER_CALL;
 use crate::limits::{PARSED_BYTES, PARSED_VALUES};
 use crate::model::{Condition, LanguageVersion};
 use crate::parsed::ParsedTest;
@@ -42,6 +43,8 @@ pub struct Explanation {
 pub enum LimitCause {
     /// The amount to charge could not be read.
     Amount,
+    /// Only in a trace: one of its conditions cannot be evaluated.
+    Condition,
     /// The amount would take the counter over its `max`.
     Spent,
 }
@@ -106,7 +109,7 @@ impl Policy {
         }
     }
 
-    /// Names the arguments that a denied call must drop or add, if that is why `only` or `require`
+    /// Names the arguments that a denied call must drop or add, if that is why a rule
     /// denies it. The text has keys of the call, so it is for the caller only.
     pub fn argument_hint(
         &self,
@@ -130,8 +133,14 @@ impl Policy {
                 Vec::from_iter(extra).join(", ")
             ));
         }
-        let rules = own.into_iter().chain([&self.star]).flat_map(|plan| &plan.require);
-        let conditions = rules.flat_map(|plan| (plan.row..).zip(&plan.conditions));
+        let mut marks = self.plans_of(tool).flat_map(|plan| &plan.marks);
+        if marks.any(|(row, mark)| *row == rule && mark.is_too_long(arguments)) {
+            return Some(format!("A call can have at most {MARKS_PER_CALL} items; split it."));
+        }
+        let rules = self.plans_of(tool).flat_map(|plan| &plan.require);
+        let limits = self.plans_of(tool).flat_map(|plan| &plan.limits);
+        let of_limits = limits.flat_map(|limit| &limit.conditions).map(|(row, it)| (*row, it));
+        let conditions = rules.flat_map(|plan| (plan.row..).zip(&plan.conditions)).chain(of_limits);
         let is_missing = |path: &Path| {
             !path.has_every() && matches!(read(arguments, &path.steps), Found::Absent)
         };
@@ -203,6 +212,7 @@ impl Policy {
             pointer: Some(row.pointer.clone()),
             reason: Some(match cause {
                 LimitCause::Amount => "amount",
+                LimitCause::Condition => "indeterminate",
                 LimitCause::Spent => "limit",
             }),
             message: row.message.clone(),

@@ -34,22 +34,31 @@ pub struct CallInputs {
     pub ruled_out: DetectorSet,
 }
 
-/// The meaning of `sql` and `shell` conditions. A correction makes a new edition, because audits
-/// repeat old decisions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The meaning of the conditions `sql`, `shell` and `has`. A correction makes a new edition, because
+/// audits repeat old decisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionEdition {
     /// Up to release 1.0.0.
     First,
-    #[default]
+    /// Release 1.1.0.
     Second,
+    /// The digits of a valid IBAN are no card number.
+    #[default]
+    Third,
 }
 
 impl ConditionEdition {
     /// The first cluster version that evaluates by the second edition.
     pub const SECOND_FROM: u16 = 28;
+    pub const THIRD_FROM: u16 = 29;
+    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
 
     pub const fn of_cluster_version(version: u16) -> Self {
-        if version < Self::SECOND_FROM { Self::First } else { Self::Second }
+        match version {
+            ..Self::SECOND_FROM => Self::First,
+            Self::SECOND_FROM => Self::Second,
+            Self::THIRD_FROM.. => Self::Third,
+        }
     }
 }
 
@@ -117,7 +126,7 @@ impl CallInputs {
     }
 
     /// No input is known.
-    pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Second);
+    pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Third);
 
     /// Nothing is known about the caller or the time.
     pub const fn unknown(edition: ConditionEdition) -> &'static Self {
@@ -134,9 +143,11 @@ impl CallInputs {
         }
         static FIRST: CallInputs = only(ConditionEdition::First);
         static SECOND: CallInputs = only(ConditionEdition::Second);
+        static THIRD: CallInputs = only(ConditionEdition::Third);
         match edition {
             ConditionEdition::First => &FIRST,
             ConditionEdition::Second => &SECOND,
+            ConditionEdition::Third => &THIRD,
         }
     }
 }

@@ -69,6 +69,7 @@ impl ValueLayout {
                 "audit",
             ],
             Self::Limit => &[
+                "conditions",
                 "counter",
                 "window",
                 "scope",
@@ -128,7 +129,7 @@ impl ValueLayout {
             (Self::Document, "methods") => Self::Methods,
             (Self::Document, "tools") => Self::Tools,
             (Self::Limits, _) => Self::Limit,
-            (Self::Rule, "conditions") | (Self::Source, "where") => Self::Conditions,
+            (Self::Limit | Self::Rule, "conditions") | (Self::Source, "where") => Self::Conditions,
             (Self::Document, "sets") => Self::Sets,
             (Self::Sets, _) => Self::Set,
             (Self::Tool, "remember") => Self::Sources,

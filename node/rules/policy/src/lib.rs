@@ -16,6 +16,7 @@ mod compile;
 mod constant;
 mod cost;
 mod counters;
+mod coverage;
 mod decide;
 mod definition;
 mod detect;
@@ -63,6 +64,7 @@ pub use self::check::{check, check_among, is_label, load};
 pub use self::compile::{LimitRow, Policy, RuleRow};
 pub use self::cost::CallEstimate;
 pub use self::counters::Counters;
+pub use self::coverage::{EntryCoverage, ReadPath};
 pub use self::decide::Truth;
 pub use self::definition::ToolDefinition;
 pub use self::detect::{Detector, DetectorSet};
@@ -79,7 +81,7 @@ pub use self::input_selection::NeededInputs;
 pub use self::inputs::{CallInputs, CallerClaims, ConditionEdition, LocalTime};
 pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest, team_of_set, team_set};
 pub use self::layout::layout;
-pub use self::marks::{CallMarks, FormerMark, MarkTest};
+pub use self::marks::{CallMarks, FormerMark, MarkKind, MarkTest};
 pub use self::methods::{MethodDecision, method_without_policy};
 pub use self::model::{
     ApproverKind, ApproverList, Ask, DefaultAction, LanguageVersion, Scope, Window,

@@ -14,19 +14,20 @@ use crate::detect::is_invisible;
 use crate::fold::folded;
 use crate::json::{Value, push_quoted};
 use crate::limits::{MARK_VALUE_BYTES, MARKS_PER_CALL};
+use crate::number::Decimal;
 use crate::path::{Found, Path, PathEnd, PathStep, for_each, read, root};
 
 /// How one value of a mark is compared. An agent that wants to evade a mark varies the spelling, so
 /// each kind ignores what servers ignore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MarkKind {
+pub enum MarkKind {
     Account,
     Amount,
     Text,
 }
 
 impl MarkKind {
-    pub(crate) const NAMED: [(&'static str, Self); 3] =
+    pub const NAMED: [(&'static str, Self); 3] =
         [("account", Self::Account), ("amount", Self::Amount), ("text", Self::Text)];
 
     /// `None` if the value is not of this kind.
@@ -34,24 +35,33 @@ impl MarkKind {
         let text = value.as_str().filter(|text| text.len() <= MARK_VALUE_BYTES);
         let digits = || Some(format!("{}", number(value)?.as_whole()?));
         match (self, text) {
-            (Self::Amount, text) => {
-                let amount = text.map_or_else(|| number(value), |text| decimal_string(&text))?;
-                let (is_negative, coefficient, exponent) = amount.parts();
-                Some(format!("{}{coefficient}e{exponent}", if is_negative { "-" } else { "" }))
-            }
+            (_, Some(text)) => self.normalize(&text),
+            (Self::Amount, None) => number(value).map(normal_amount),
             (Self::Account | Self::Text, None) => digits(),
-            (Self::Account, Some(text)) => {
+        }
+    }
+
+    /// The form in which a text is compared. `None` if it is not of this kind.
+    pub fn normalize(self, text: &str) -> Option<String> {
+        match self {
+            Self::Amount => decimal_string(text).map(normal_amount),
+            Self::Account => {
                 let letters = text.chars().filter(|c| !c.is_whitespace() && *c != '-');
                 let normal = String::from_iter(letters).to_ascii_uppercase();
                 normal.bytes().all(|byte| byte.is_ascii_alphanumeric()).then_some(normal)
             }
-            (Self::Text, Some(text)) => {
+            Self::Text => {
                 let visible = text.chars().filter(|c| c.is_whitespace() || !is_invisible(*c));
                 let text = folded(&String::from_iter(visible));
                 Some(Vec::from_iter(text.split_whitespace()).join(" "))
             }
         }
     }
+}
+
+fn normal_amount(amount: Decimal) -> String {
+    let (is_negative, coefficient, exponent) = amount.parts();
+    format!("{}{coefficient}e{exponent}", if is_negative { "-" } else { "" })
 }
 
 /// One entry of a policy's `marks`.
@@ -115,10 +125,24 @@ pub(crate) fn split_at_array(path: &Path) -> (&[PathStep], &[PathStep]) {
 }
 
 impl MarkPlan {
+    /// The steps that lead to the elements, each of which makes one mark.
+    fn array(&self) -> &[PathStep] {
+        let arrays = self.paths.iter().map(|path| split_at_array(path).0);
+        arrays.max_by_key(|steps| steps.len()).unwrap_or_default()
+    }
+
+    /// Whether a call has more elements than it can leave marks.
+    pub(crate) fn is_too_long(&self, arguments: Option<Value<'_>>) -> bool {
+        let mut elements = 0;
+        _ = for_each(root(arguments), self.array(), &mut |_| {
+            elements += 1;
+            ControlFlow::Continue(())
+        });
+        elements > MARKS_PER_CALL
+    }
+
     /// `None` if a value cannot be read, or there are too many marks.
     pub(crate) fn read(&self, rule: u32, arguments: Option<Value<'_>>) -> Option<CallMarks> {
-        let arrays = self.paths.iter().map(|path| split_at_array(path).0);
-        let array = arrays.max_by_key(|steps| steps.len()).unwrap_or_default();
         let mut values = Vec::new();
         let mut add = |end| {
             let element = match end {
@@ -130,7 +154,7 @@ impl MarkPlan {
             values.extend(Some(self.value(arguments, element)?).filter(|value| !value.is_empty()));
             (values.len() <= MARKS_PER_CALL).then_some(())
         };
-        let all = for_each(root(arguments), array, &mut |end| {
+        let all = for_each(root(arguments), self.array(), &mut |end| {
             add(end).map_or(ControlFlow::Break(()), ControlFlow::Continue)
         });
         let MarkDefinition { name, expires_seconds, .. } = &self.definition;

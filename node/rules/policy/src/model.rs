@@ -52,6 +52,8 @@ pub enum LanguageVersion {
     /// confirmation in the client, `omit`, `generated`, `as`, `sum`, marks, external checks, and
     /// the detectors `cards` and `ibans`.
     Release1_1,
+    /// The `conditions` of a limit, and the detectors `cards_v2` and `ibans_v2`.
+    Release1_2,
 }
 
 /// The whole document.
@@ -472,6 +474,8 @@ impl Input {
 
 #[derive(Debug)]
 pub(crate) struct Limit {
+    /// The limit applies only to calls for which all of these are true.
+    pub(crate) conditions: Vec<Condition>,
     pub(crate) counter: Box<str>,
     pub(crate) window: Window,
     pub(crate) scope: Scope,

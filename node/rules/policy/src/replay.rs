@@ -22,7 +22,7 @@ pub fn is_omitted(argument: Value<'_>) -> bool {
     argument.get(OMITTED).is_some()
 }
 
-fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
+pub(crate) fn paths_of(plan: &Plan) -> impl Iterator<Item = &Path> {
     let conditions = plan.conditions().filter(|one| one.seen().is_none() && !one.is_on_input());
     let amounts = plan.limits.iter().filter_map(|limit| match &limit.amount {
         Amount::From(path) | Amount::Bytes(path) | Amount::Read(path, _) => Some(path),
@@ -103,7 +103,7 @@ impl Policy {
         })
     }
 
-    /// The charges of a call of this tool if it passes. Amounts read from arguments are `None`.
+    /// The charges of a call of this tool if it passes. Those that depend on arguments are `None`.
     pub fn possible_charges(&self, tool: &str) -> Vec<Charge> {
         self.plan(tool)
             .into_iter()
@@ -112,7 +112,7 @@ impl Policy {
             .map(|limit| Charge {
                 limit: limit.row,
                 amount: match limit.amount {
-                    Amount::Fixed(amount) => Some(amount),
+                    Amount::Fixed(amount) => limit.conditions.is_empty().then_some(amount),
                     Amount::From(_) | Amount::Bytes(_) | Amount::Read(..) => None,
                 },
             })

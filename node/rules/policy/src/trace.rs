@@ -75,7 +75,7 @@ pub struct TracedStep<'p, 'd> {
     pub stranger: Option<Value<'d>>,
     /// Rules of `require` or `deny_if`: the tool's own, then those of `*`.
     pub rules: Vec<TracedRule<'p, 'd>>,
-    /// Limits: the tool's own, then those of `*`.
+    /// The limits that apply: the tool's own, then those of `*`.
     pub limits: Vec<TracedLimit<'p>>,
 }
 
@@ -294,7 +294,7 @@ impl Policy {
         steps.extend([
             self.rules_of(TraceStep::Require, plans, arguments, counters, row),
             self.rules_of(TraceStep::DenyIf, plans, arguments, counters, row),
-            self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row)),
+            self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row), row),
         ]);
         Trace { denied, steps }
     }
@@ -406,25 +406,33 @@ impl Policy {
         plans: &[Option<&'p Plan>],
         arguments: Option<Value<'d>>,
         counters: &Counters,
-        decides: Option<u32>,
+        deciding_limit: Option<u32>,
+        deciding_rule: Option<u32>,
     ) -> TracedStep<'p, 'd> {
         let plans = plans.iter().flatten();
         let limits: Vec<_> = plans
             .flat_map(|plan| &plan.limits)
-            .map(|limit| {
-                let charge = charge(limit, arguments);
-                let row = self.limits().get(charge.limit as usize).expect("each limit has a row");
-                TracedLimit {
-                    row,
-                    amount: charge.amount,
-                    used: counters.used(row),
-                    denies: counters.with(row, charge.amount).err(),
-                    decides: Some(charge.limit) == decides,
-                }
+            .filter_map(|limit| {
+                let row = self.limits().get(limit.row as usize).expect("each limit has a row");
+                let used = counters.used(row);
+                Some(match charge(limit, arguments, &counters.inputs) {
+                    Ok(charge) => {
+                        let amount = charge?.amount;
+                        let denies = counters.with(row, amount).err();
+                        let decides = Some(limit.row) == deciding_limit;
+                        TracedLimit { row, amount, used, denies, decides }
+                    }
+                    Err(rule) => {
+                        let denies = Some(LimitCause::Condition);
+                        let decides = Some(rule) == deciding_rule;
+                        TracedLimit { row, amount: None, used, denies, decides }
+                    }
+                })
             })
             .collect();
         let denies = limits.iter().any(|limit| limit.denies.is_some());
-        TracedStep { limits, ..plain(TraceStep::Limits, denies, decides.is_some()) }
+        let decides = limits.iter().any(|limit| limit.decides);
+        TracedStep { limits, ..plain(TraceStep::Limits, denies, decides) }
     }
 }
 

@@ -100,6 +100,32 @@ impl<'a> PendingCharges<'a> {
         tried.is_err_and(|exceeded| exceeded.why != LimitFailure::Amount)
     }
 
+    /// The first limit that would deny an allowed call at any time up to `until`, even with an
+    /// approval that lets it exceed the limits in `waivable`. Reserves nothing.
+    pub(crate) fn denies_until(
+        &mut self,
+        decision: &Decision,
+        waivable: &[u32],
+        until: Micros,
+    ) -> Option<ExceededLimit> {
+        let Decision::Allow { charges } = decision else {
+            return None;
+        };
+        charges.iter().find_map(|charge| {
+            let exceeded = self.reserve(&[*charge]).map(|held| self.undo(held)).err()?;
+            let (limit, ..) = self.stack.limit(charge.limit)?;
+            let is_final = match exceeded.why {
+                LimitFailure::Amount => true,
+                LimitFailure::Max | LimitFailure::OverMax if waivable.contains(&charge.limit) => {
+                    false
+                }
+                LimitFailure::Max => until <= windows::span(limit.window, self.t).end,
+                LimitFailure::OverMax => true,
+            };
+            is_final.then_some(exceeded)
+        })
+    }
+
     fn reserve_one(
         &mut self,
         charge: Charge,

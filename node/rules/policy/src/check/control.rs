@@ -72,14 +72,24 @@ impl<'d> Checker<'d> {
             ("hidden", Detector::Hidden),
             ("cards", Detector::Cards),
             ("ibans", Detector::Ibans),
+            ("cards_v2", Detector::CardsV2),
+            ("ibans_v2", Detector::IbansV2),
         ];
         let detector = self.word(value, "the `value` of `has`", code::WORD, &words)?;
-        if detector == Detector::SecretsV2 {
-            self.needs(LanguageVersion::SecretsV2);
-        } else if matches!(detector, Detector::Cards | Detector::Ibans) {
-            self.needs(LanguageVersion::Release1_1);
-        }
-        Some(Predicate::Has(detector))
+        Some(Predicate::Has(self.detector(detector)))
+    }
+
+    /// Notes the version of the language that a detector needs.
+    fn detector(&mut self, detector: Detector) -> Detector {
+        self.needs(match detector {
+            Detector::Emails | Detector::Hidden | Detector::Secrets | Detector::Urls => {
+                LanguageVersion::Initial
+            }
+            Detector::SecretsV2 => LanguageVersion::SecretsV2,
+            Detector::Cards | Detector::Ibans => LanguageVersion::Release1_1,
+            Detector::CardsV2 | Detector::IbansV2 => LanguageVersion::Release1_2,
+        });
+        detector
     }
 
     pub(super) fn labels(&mut self, value: Value<'d>) -> Vec<String> {
@@ -169,6 +179,8 @@ impl<'d> Checker<'d> {
             "emails",
             "cards",
             "ibans",
+            "cards_v2",
+            "ibans_v2",
             "check",
         ]
         .map(|word| (word, word));
@@ -180,17 +192,12 @@ impl<'d> Checker<'d> {
             ("regex", Some(value), None) => return self.finder(value).map(Find::Regex),
             ("secrets", None, None) => return Some(Find::Secrets(Detector::Secrets)),
             ("secrets_v2", None, None) => {
-                self.needs(LanguageVersion::SecretsV2);
-                return Some(Find::Secrets(Detector::SecretsV2));
+                return Some(Find::Secrets(self.detector(Detector::SecretsV2)));
             }
             ("hidden", None, None) => return Some(Find::Hidden),
-            ("cards" | "ibans", None, None) => {
-                self.needs(LanguageVersion::Release1_1);
-                return Some(Find::Payment(if word == "cards" {
-                    Detector::Cards
-                } else {
-                    Detector::Ibans
-                }));
+            ("cards" | "cards_v2" | "ibans" | "ibans_v2", None, None) => {
+                let (_, detector) = Detector::NAMED.into_iter().find(|(name, _)| *name == word)?;
+                return Some(Find::Payment(self.detector(detector)));
             }
             ("check", Some(value), None) => return self.check_name(value).map(Find::Check),
             ("urls", None, except) => {

@@ -11,8 +11,8 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits;
-use crate::model::RuleSubject;
 use crate::model::{Amount, Condition, Limit, Predicate, Rule, Scope, ToolRules, Window};
+use crate::model::{LanguageVersion, RuleSubject};
 use crate::number::{INTEGER_MAX, NumberReading};
 use crate::path::{Path, PathStep};
 
@@ -192,9 +192,12 @@ impl<'d> Checker<'d> {
             "approved_by",
             "as",
             "sum",
+            "conditions",
         ];
+        let [fields @ .., conditions] = self.fields(value, what, known)?;
         let [basic @ .., bytes, decimals, ask, approvers, fresh, wait, named, spelling, sum] =
-            self.fields(value, what, known)?;
+            fields;
+        let conditions = conditions.map(|list| self.limit_conditions(list)).unwrap_or_default();
         let [counter, window, scope, max, increment, from, on_deny] = basic;
         if bytes.or(decimals).or(ask).is_some() {
             self.needs_known_values();
@@ -217,6 +220,7 @@ impl<'d> Checker<'d> {
         let amount = self.amount([increment, from, bytes], [spelling, sum], decimals);
         let on_deny = on_deny.and_then(|message| self.message(message, "`on_deny`"));
         Some(Limit {
+            conditions,
             counter: counter?.into(),
             window: window?,
             scope: scope?,
@@ -226,6 +230,19 @@ impl<'d> Checker<'d> {
             amount: amount?,
             on_deny,
         })
+    }
+
+    fn limit_conditions(&mut self, list: Value<'d>) -> Vec<Condition> {
+        self.needs(LanguageVersion::Release1_2);
+        let listed = self.filled_list(list, "`conditions`").into_iter();
+        let conditions = listed.filter_map(|value| {
+            let condition = self.condition(value, false)?;
+            let is_on_arguments = condition.input_test().is_none() && condition.parsed().is_none();
+            let fault =
+                "a limit's conditions can test only arguments, and not with `sql` or `shell`";
+            self.or_error(is_on_arguments.then_some(condition), code::OPERATOR, value, fault)
+        });
+        conditions.collect()
     }
 
     fn amount(

@@ -1,12 +1,15 @@
 //! Detects payment card numbers by their layout, their network's prefix and length, and the Luhn
 //! checksum.
 
+use core::cell::LazyCell;
 use core::ops::{Range, RangeInclusive};
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
-use super::{CANDIDATE_BYTES, Show, after, before, digit_runs, group_separator, part, run_end};
+use super::{
+    CANDIDATE_BYTES, Show, after, before, digit_runs, group_separator, ibans, part, run_end,
+};
 
 /// The first four digits of each network's numbers, and their lengths.
 const NETWORKS: [(RangeInclusive<u16>, &[usize]); 18] = [
@@ -29,6 +32,15 @@ const NETWORKS: [(RangeInclusive<u16>, &[usize]); 18] = [
     (6759..=6763, &[16, 19]),         // Maestro
     (8100..=8299, &[16]),             // RuPay, UnionPay
 ];
+/// What `cards_v2` adds.
+const MORE_NETWORKS: [(RangeInclusive<u16>, &[usize]); 6] = [
+    (1220..=1220, &[15]),         // AirPlus
+    (1354..=1354, &[15]),         // UATP
+    (1920..=1920, &[15]),         // AirPlus
+    (5000..=5017, &[16, 19]),     // Maestro
+    (6703..=6703, &[16, 17, 19]), // Bancontact
+    (6764..=6799, &[16, 19]),     // Maestro
+];
 const GROUPS_MAX: usize = 5;
 
 /// Blanks the `%B` before the number in a magnetic stripe's data. With the first digit, it would
@@ -45,22 +57,45 @@ pub(super) fn without_stripe_markers(text: &str) -> Cow<'_, str> {
     plain
 }
 
-pub(super) fn each(text: &str, show: Show<'_>) {
-    let (text, mut last_end) = (text.as_bytes(), None);
-    for Range { start, end } in first_groups(text) {
-        let follows_card = last_end.is_some_and(|end| end + 1 == start);
-        if last_end.is_none_or(|end| end <= start)
-            && (follows_card || begins_word(before(text, start), end - start == 4))
-            && let Some(end) = card_end(text, start)
-        {
-            show(start..end);
-            last_end = Some(end);
+/// Which numbers count as cards.
+#[derive(Clone, Copy)]
+pub(super) struct CardSearch {
+    pub(super) is_v2: bool,
+    pub(super) skips_ibans: bool,
+}
+
+impl CardSearch {
+    pub(super) fn each(self, text: &str, show: Show<'_>) {
+        let (text, mut last_end) = (text.as_bytes(), None);
+        // Most texts have no card number, so they are not searched for IBANs.
+        let ibans = LazyCell::new(|| {
+            let mut all = Vec::new();
+            ibans::each(text, true, &mut |iban| all.push(iban));
+            all
+        });
+        let is_in_iban = |card: Range<usize>| {
+            let next = ibans.partition_point(|iban| iban.end <= card.start);
+            ibans.get(next).is_some_and(|iban| iban.start < card.start && card.end <= iban.end)
+        };
+        for Range { start, end } in first_groups(text) {
+            let follows_card = last_end.is_some_and(|end| end + 1 == start);
+            if last_end.is_none_or(|end| end <= start)
+                && (follows_card || begins_word(before(text, start), end - start == 4))
+                && let Some(end) = card_end(text, start, self.is_v2)
+                && !(self.skips_ibans && is_in_iban(start..end))
+            {
+                show(start..end);
+                last_end = Some(end);
+            }
         }
     }
 }
 
 pub(super) fn candidate_bytes(text: &str) -> usize {
-    first_groups(text.as_bytes()).count() * CANDIDATE_BYTES
+    match first_groups(text.as_bytes()).count() {
+        0 => 0,
+        groups => groups * CANDIDATE_BYTES + ibans::candidate_bytes(text.as_bytes(), true),
+    }
 }
 
 /// The digits that may be a whole number, or its first group.
@@ -91,7 +126,7 @@ fn ends_word(after: &[u8]) -> bool {
 }
 
 /// The end of the longest card number that begins here. A security code or a date may follow it.
-fn card_end(text: &[u8], start: usize) -> Option<usize> {
+fn card_end(text: &[u8], start: usize, is_v2: bool) -> Option<usize> {
     let (mut digits, mut lengths, mut found) = (Vec::new(), Vec::new(), None);
     let mut at = start;
     while lengths.len() < GROUPS_MAX {
@@ -99,8 +134,9 @@ fn card_end(text: &[u8], start: usize) -> Option<usize> {
         digits.extend(part(text, at..end).iter().map(|digit| digit - b'0'));
         lengths.push(end - at);
         let is_layout =
-            matches!(lengths[..], [_] | [4, 6, 4 | 5] | [4, 4, 4, 2..=4] | [4, 4, 4, 4, 1..=3]);
-        if is_layout && ends_word(after(text, end)) && is_card(&digits) {
+            matches!(lengths[..], [_] | [4, 6, 4 | 5] | [4, 4, 4, 2..=4] | [4, 4, 4, 4, 1..=3])
+                || (is_v2 && lengths == [4, 5, 6]);
+        if is_layout && ends_word(after(text, end)) && is_card(&digits, is_v2) {
             found = Some(end);
         }
         let Some(separator) = group_separator(after(text, end)) else { break };
@@ -109,13 +145,12 @@ fn card_end(text: &[u8], start: usize) -> Option<usize> {
     found
 }
 
-fn is_card(digits: &[u8]) -> bool {
+fn is_card(digits: &[u8], is_v2: bool) -> bool {
     let prefix = digits.iter().take(4).fold(0, |sum, digit| sum * 10 + u16::from(*digit));
     let weighted = digits.iter().rev().enumerate().map(|(place, digit)| {
         u32::from(if place % 2 == 0 { *digit } else { digit * 2 % 10 + digit / 5 })
     });
-    NETWORKS
-        .iter()
-        .any(|(range, lengths)| range.contains(&prefix) && lengths.contains(&digits.len()))
+    let mut networks = NETWORKS.iter().chain(MORE_NETWORKS.iter().filter(|_| is_v2));
+    networks.any(|(range, lengths)| range.contains(&prefix) && lengths.contains(&digits.len()))
         && weighted.sum::<u32>().is_multiple_of(10)
 }

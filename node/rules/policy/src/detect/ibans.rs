@@ -25,28 +25,40 @@ const COUNTRIES: [(usize, &str); 18] = [
     (33, "RU"),
 ];
 
-pub(super) fn each(text: &str, show: Show<'_>) {
-    let (text, mut last_end) = (text.as_bytes(), 0);
-    for start in starts(text) {
-        if start + 2 >= last_end
-            && let Some(end) = iban_end(text, start)
+/// Where an IBAN may begin.
+#[derive(Clone, Copy)]
+struct IbanStart {
+    country: usize,
+    check_digits: usize,
+}
+
+pub(super) fn each(text: &[u8], is_v2: bool, show: Show<'_>) {
+    let mut last_end = 0;
+    for start in starts(text, is_v2) {
+        if start.country + 2 >= last_end
+            && let Some(end) = iban_end(text, start, is_v2)
         {
-            show(start..end);
+            show(start.country..end);
             last_end = end;
         }
     }
 }
 
-pub(super) fn candidate_bytes(text: &str) -> usize {
-    starts(text.as_bytes()).count() * CANDIDATE_BYTES
+pub(super) fn candidate_bytes(text: &[u8], is_v2: bool) -> usize {
+    starts(text, is_v2).count() * CANDIDATE_BYTES
 }
 
-/// The words that begin with two letters and two digits.
-fn starts(text: &[u8]) -> impl Iterator<Item = usize> {
-    let check_digits = digit_runs(text).filter(|run| run.len() >= 2);
-    check_digits.filter_map(|run| run.start.checked_sub(2)).filter(|start| {
-        part(text, *start..start + 2).iter().all(u8::is_ascii_alphabetic)
-            && begins_word(before(text, *start))
+/// The words that begin with two letters and two digits. For `ibans_v2`, a space may follow capital
+/// letters.
+fn starts(text: &[u8], is_v2: bool) -> impl Iterator<Item = IbanStart> {
+    digit_runs(text).filter(|run| run.len() >= 2).filter_map(move |run| {
+        let earlier = match before(text, run.start) {
+            [earlier @ .., b'A'..=b'Z' | b'a'..=b'z', b'A'..=b'Z' | b'a'..=b'z'] => earlier,
+            [earlier @ .., b'A'..=b'Z', b'A'..=b'Z', b' '] if is_v2 => earlier,
+            _ => return None,
+        };
+        begins_word(earlier)
+            .then_some(IbanStart { country: earlier.len(), check_digits: run.start })
     })
 }
 
@@ -66,21 +78,23 @@ fn ends_word(after: &[u8]) -> bool {
     rest.first().is_none_or(|next| !next.is_ascii_alphanumeric())
 }
 
-fn iban_end(text: &[u8], start: usize) -> Option<usize> {
-    let head = part(text, start..start + 4);
-    let country = before(head, 2);
+fn iban_end(text: &[u8], start: IbanStart, is_v2: bool) -> Option<usize> {
+    let country = part(text, start.country..start.country + 2);
+    let check_digits = part(text, start.check_digits..start.check_digits + 2);
     let is_country = |code: &str| code.as_bytes().eq_ignore_ascii_case(country);
     let (length, _) = COUNTRIES.iter().find(|(_, codes)| codes.split(' ').any(is_country))?;
-    let (mut at, mut remainder) = (start + head.len(), 0);
-    for place in head.len()..*length {
+    let (mut at, mut remainder) = (start.check_digits + 2, 0);
+    for place in 4..*length {
         // Countries have their own groupings. In lower case, those would match too much prose.
         if place % 4 == 0 || country.iter().all(u8::is_ascii_uppercase) {
-            at += group_separator(after(text, at)).unwrap_or(0);
+            let is_dot = is_v2 && text.get(at) == Some(&b'.');
+            at += group_separator(after(text, at)).unwrap_or_else(|| usize::from(is_dot));
         }
         remainder = appended(remainder, *text.get(at)?)?;
         at += 1;
     }
-    let is_valid = head.iter().try_fold(remainder, |rest, byte| appended(rest, *byte))? == 1;
+    let mut head = country.iter().chain(check_digits);
+    let is_valid = head.try_fold(remainder, |rest, byte| appended(rest, *byte))? == 1;
     (is_valid && ends_word(after(text, at))).then_some(at)
 }
 

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::rules::conditions_of;
+use super::rules::{conditions_of, limited_calls};
 use super::{member, tool_names};
 use crate::digest::digest;
 use crate::finding::escaped;
@@ -22,7 +22,8 @@ pub(super) fn newly_recorded(old: Value<'_>, new: Value<'_>) -> Vec<(String, Str
     found
 }
 
-/// The parts of a call that a tool's limits charge. Each reservation records its amount.
+/// The parts of a call that a tool's limits charge. A reservation records its amount, and shows
+/// that the limit's conditions were true.
 fn amounts(root: Value<'_>, tool: &str) -> BTreeSet<String> {
     let limits = member(root, tool, Some("limits")).into_iter().flat_map(Value::elements);
     let amount = |limit: Value<'_>| {
@@ -34,7 +35,8 @@ fn amounts(root: Value<'_>, tool: &str) -> BTreeSet<String> {
         });
         value.or_else(|| Some(format!("the size of `{}`", path("increment_bytes")?)))
     };
-    limits.filter_map(amount).collect()
+    let choice = |limit| Some(format!("whether {}", limited_calls(limit)?));
+    limits.flat_map(|limit| [amount(limit), choice(limit)]).flatten().collect()
 }
 
 /// Whether each tool of `new` has the same conditions on the caller's groups and claims as before.

@@ -352,6 +352,12 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
         direction = direction.and(towards);
         told.push(text);
     }
+    // A call without the argument is denied, so even one condition fewer works both ways.
+    if parts(one, &["conditions"]) != parts(two, &["conditions"]) {
+        direction = Direction::Changes;
+        let calls = limited_calls(two).map(|text| format!("applies only if {text}"));
+        told.push(calls.unwrap_or_else(|| "applies to every call".into()));
+    }
     let ((from, to), bytes) = (both("increment_from"), both("increment_bytes"));
     if parts(one, &["as", "sum"]) != parts(two, &["as", "sum"])
         || from.map(digest) != to.map(digest)
@@ -393,11 +399,18 @@ fn limit_text(limit: Value<'_>) -> String {
     let charged = increment_text(limit).map_or_else(String::new, |by| format!(", charged by {by}"));
     let decimals = limit.get("decimals").map(|it| format!(", to {} decimals", it.raw()));
     let (decimals, approval) = (decimals.unwrap_or_default(), approval_text(limit));
+    let calls = limited_calls(limit).map(|text| format!(", if {text}")).unwrap_or_default();
     format!(
-        "`{counter}` per {}, by {}, at most {max}{charged}{decimals}{approval}",
+        "`{counter}` per {}, by {}, at most {max}{charged}{decimals}{calls}{approval}",
         text("window"),
         text("scope")
     )
+}
+
+/// A limit's conditions, if it has any.
+pub(super) fn limited_calls(limit: Value<'_>) -> Option<String> {
+    let conditions = Vec::from_iter(conditions_of(limit).map(condition_text));
+    (!conditions.is_empty()).then(|| conditions.join(" and "))
 }
 
 /// What each call adds to a limit's counter, unless it is the default of 1.

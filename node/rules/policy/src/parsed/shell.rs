@@ -54,7 +54,7 @@ impl ShellCondition {
     ) -> Result<(), Objection> {
         let edition = match edition {
             ConditionEdition::First => ShellEdition::First,
-            ConditionEdition::Second => ShellEdition::Second,
+            ConditionEdition::Second | ConditionEdition::Third => ShellEdition::Second,
         };
         tollbook_shell::check(command, start, &self.rule, self, edition).map_err(|objection| {
             Objection { is_indeterminate: objection.is_indeterminate, message: objection.message }

@@ -30,7 +30,7 @@ impl SqlCondition {
         })?;
         let rule = match edition {
             ConditionEdition::First => &self.first,
-            ConditionEdition::Second => &self.second,
+            ConditionEdition::Second | ConditionEdition::Third => &self.second,
         };
         rule.check(&text).map_err(|objection| Objection {
             is_indeterminate: objection.is_indeterminate,

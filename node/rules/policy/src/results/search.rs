@@ -46,7 +46,8 @@ impl<'p> RuleSearch<'p> {
 
     /// Only a pattern and the detector of cards can match a number.
     pub(super) fn reads_numbers(&self) -> bool {
-        matches!(self.rule.find, Find::Regex(_) | Find::Payment(Detector::Cards))
+        matches!(self.rule.find, Find::Regex(_))
+            || matches!(self.rule.find, Find::Payment(detector) if detector.reads_numbers())
     }
 
     /// The text with its matches redacted, or `None` if there are none.

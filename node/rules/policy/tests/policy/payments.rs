@@ -3,7 +3,10 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use tollbook_policy::{Counters, Delivery, Detector, Direction, Pin, Verdict, check, diff};
+use tollbook_policy::json::{ProfileLimits, parse};
+use tollbook_policy::{
+    ConditionEdition, Counters, Delivery, Detector, Direction, Pin, Verdict, check, diff,
+};
 
 use crate::common::{document, load, rows, text};
 
@@ -114,6 +117,71 @@ fn numbers_are_found_as_statements_print_them() {
         (Detector::Ibans, "", "IT60 X 05428 11101 000000123456", ""),
     ] {
         assert_eq!(found(detector, &[before, number, after].concat()), [number]);
+    }
+}
+
+#[test]
+fn the_digits_of_an_iban_are_no_card_from_the_third_edition_on() {
+    for iban in ["DE97 6002 0290 2328 1227 77", "AT68 3627 5103 6509 7851"] {
+        let mut of_second = 0;
+        Detector::Cards.each_by(ConditionEdition::Second, iban, &mut |_| of_second += 1);
+        assert_eq!(of_second, 1, "{iban}");
+        let text = format!("{iban}, 4111 1111 1111 1111");
+        for detector in [Detector::Cards, Detector::CardsV2] {
+            assert_eq!(found(detector, &text), ["4111 1111 1111 1111"]);
+        }
+    }
+    assert_eq!(found(Detector::Cards, "AT69 3627 5103 6509 7851"), ["3627 5103 6509 7851"]);
+}
+
+#[test]
+fn only_the_second_lists_have_the_further_ranges_and_spellings() {
+    let cards = [
+        "12200000000012",
+        "13540000000012",
+        "500000000000123",
+        "670300000000123",
+        "677100000000123",
+    ];
+    let cards = cards.map(|start| format!("{start}{}", luhn_digit(start)));
+    let ibans = ["DE 89 3704 0044 0532 0130 00", "NL91.ABNA.0417.1643.00", "AT 611904300234573201"];
+    let cards = cards.iter().map(|card| (Detector::Cards, Detector::CardsV2, &**card));
+    for (first, second, text) in
+        cards.chain(ibans.map(|it| (Detector::Ibans, Detector::IbansV2, it)))
+    {
+        assert_eq!((found(first, text), found(second, text)), (vec![], vec![text]));
+    }
+}
+
+#[test]
+fn a_batch_with_too_many_marks_is_told_to_split() {
+    let mark = json!({"name": "m", "values": ["args.all[*].a", "args.all[*].b"]});
+    let policy = load(&policy(&json!({"mark": [mark]})));
+    let arguments = json!({"all": vec![json!({"a": "x"}); 101]}).to_string();
+    let arguments = parse(arguments, &ProfileLimits::CALL).unwrap();
+    let Verdict::Deny(cause) = policy.decide("t", Some(arguments.root())) else {
+        panic!("allowed")
+    };
+    let hint = policy.argument_hint(cause, "t", Some(arguments.root()));
+    assert_eq!(hint.unwrap(), "A call can have at most 100 items; split it.");
+}
+
+#[test]
+fn a_change_of_a_limits_conditions_is_never_only_stricter() {
+    let limited = |conditions: &[&str]| {
+        let mut limit = json!({"counter": "c", "window": "day", "scope": "grant", "max": 1});
+        if !conditions.is_empty() {
+            let all = conditions.iter().map(|path| json!({"path": path, "op": "eq", "value": 1}));
+            limit["conditions"] = all.collect();
+        }
+        policy(&json!({"limits": [limit]}))
+    };
+    let all = [limited(&[]), limited(&["args.a"]), limited(&["args.a", "args.b"])];
+    for (old, new) in all.iter().flat_map(|old| all.iter().map(move |new| (old, new))) {
+        let changes = diff(document(old).root(), document(new).root());
+        let mut directions = Vec::from_iter(changes.iter().map(|change| change.direction));
+        directions.retain(|direction| *direction != Direction::Neutral);
+        assert_eq!(directions, Vec::from_iter((old != new).then_some(Direction::Changes)));
     }
 }
 

@@ -35,6 +35,7 @@ fn first_denial(trace: &Trace<'_, '_>, tool: &str) -> Option<(String, Option<&'s
                 let limit = spent.next().expect("one denies");
                 let reason = match limit.denies.expect("it denies") {
                     LimitCause::Amount => "amount",
+                    LimitCause::Condition => "indeterminate",
                     LimitCause::Spent => "limit",
                 };
                 (limit.row.rule.clone(), Some(reason))

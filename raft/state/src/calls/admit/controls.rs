@@ -6,14 +6,15 @@ use alloc::vec::Vec;
 use core::cmp;
 
 use super::facts::barring_marks;
-use super::rulings::{cause_ruling, evaluate};
+use super::rulings::{cause_ruling, evaluate, spent_ruling};
 use super::{DenialDetails, EvaluatedElement, GrantAndPolicy};
 use crate::apply_helpers::within;
 use crate::calls::quota::PendingCharges;
 use crate::command::ValueHash;
 use crate::command::{
     AdmissionControls, CallId, Cause, Decision, DeferredRule, Element, ExactCall, GrantId,
-    IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, RELEASE_1_1, RuleOptions, ServerId,
+    IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, RELEASE_1_1, RELEASE_1_2,
+    RuleOptions, ServerId,
 };
 use crate::effects::{CommandResult, DenialHint, Rejection};
 use crate::planted::{self, Bug};
@@ -142,7 +143,10 @@ impl State {
                 tally.waived.extend(matching.iter().filter_map(limit));
             }
             all.push(match clearance {
-                Clearance::Stopped(ruling) => EvaluatedElement::Deny(*ruling),
+                Clearance::Stopped(ruling) => {
+                    let waivable = Vec::from_iter(matching.iter().filter_map(limit));
+                    EvaluatedElement::Deny(self.unless_futile(*ruling, tally, element, &waivable)?)
+                }
                 Clearance::Cleared(request) => match evaluate(tally, element, layer)? {
                     EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
                     EvaluatedElement::Deny(ruling) => EvaluatedElement::Deny(DenialDetails {
@@ -156,6 +160,23 @@ impl State {
             self.apply_facts(parties.grant, parts, &mut all)?;
         }
         Ok(all)
+    }
+
+    /// Replaces a new approval request by a limit's denial, if no approval could let the call run.
+    fn unless_futile(
+        &self,
+        ruling: DenialDetails,
+        tally: &mut PendingCharges<'_>,
+        element: &Element,
+        waivable: &[u32],
+    ) -> Result<DenialDetails, Rejection> {
+        let is_new = |request: &&ApprovalRequest| self.request(&request.id).is_none();
+        let request = ruling.request.as_deref().filter(|_| self.version() >= RELEASE_1_2);
+        let until = request.filter(is_new).map(|request| request.until);
+        match until.and_then(|until| tally.denies_until(&element.decision, waivable, until)) {
+            Some(exceeded) => spent_ruling(tally, exceeded),
+            None => Ok(ruling),
+        }
     }
 
     /// Whether the tool's pinning state is the same as when the call was evaluated.

@@ -33,7 +33,7 @@ pub(super) fn evaluate(
     }
 }
 
-fn spent_ruling(
+pub(super) fn spent_ruling(
     tally: &PendingCharges<'_>,
     spent: ExceededLimit,
 ) -> Result<DenialDetails, Rejection> {

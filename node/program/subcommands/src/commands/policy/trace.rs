@@ -304,6 +304,7 @@ impl ShownLimit {
             result: result(denies.is_some()),
             reason: denies.map(|cause| match cause {
                 LimitCause::Amount => "amount",
+                LimitCause::Condition => "indeterminate",
                 LimitCause::Spent => "limit",
             }),
             decides: *decides,

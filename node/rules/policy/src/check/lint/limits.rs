@@ -33,12 +33,17 @@ pub(super) fn lint<'d>(
         }
     }
     for entry in &reached {
-        for limit in entry.limits.iter().filter(|limit| limit.read.ask.is_none()) {
+        for limit in entry.limits.iter().filter(|limit| always_denies(limit.read)) {
             if !closed(findings, *limit) {
                 idle(findings, *limit, &entry.limits, star, &charging);
             }
         }
     }
+}
+
+/// Whether the limit applies to every call of its tool, and no approval lifts it.
+fn always_denies(limit: &Limit) -> bool {
+    limit.ask.is_none() && limit.conditions.is_empty()
 }
 
 fn key(limit: &Limit) -> CounterIdentity<'_> {
@@ -84,7 +89,7 @@ fn idle<'d>(
             && one.window < other.window
             && other.max <= one.max
             && other.decimals == one.decimals
-            && other.ask.is_none()
+            && always_denies(other)
     };
     let Some(longer) = own.iter().chain(star).find(covers) else {
         return;
@@ -93,7 +98,11 @@ fn idle<'d>(
         let all = || limits.iter().chain(star);
         let mut short = all().filter(|one| key(one.read) == key(limit.read));
         let long = all().find(|one| key(one.read) == key(longer.read));
-        short.all(|short| long.is_some_and(|long| is_same(&short.read.amount, &long.read.amount)))
+        short.all(|short| {
+            long.is_some_and(|long| {
+                long.read.conditions.is_empty() && is_same(&short.read.amount, &long.read.amount)
+            })
+        })
     };
     let Some(all) = charging.get(&key(limit.read)) else {
         return;

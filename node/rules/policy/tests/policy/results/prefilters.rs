@@ -8,7 +8,9 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{CallInputs, Detector, DetectorSet, Pin, PolicyStack, ResultReader, Verdict};
+use tollbook_policy::{
+    CallInputs, ConditionEdition, Detector, DetectorSet, Pin, PolicyStack, ResultReader, Verdict,
+};
 
 use super::{check, document, pattern, policy, redact};
 
@@ -135,9 +137,9 @@ fn detectors_find_what_they_found_without_prefilters() {
         let text = texts.text();
         for (name, detector) in Detector::NAMED {
             let mut found = Vec::new();
-            detector.each(&text, &mut |range| found.push(range));
-            if !found.is_empty() {
-                assert!(detector.candidate_bytes(&text) > 0, "{name}: {text:?}");
+            detector.each_by(ConditionEdition::Second, &text, &mut |range| found.push(range));
+            assert!(found.is_empty() || detector.candidate_bytes(&text) > 0, "{name}: {text:?}");
+            if !found.is_empty() && ![Detector::CardsV2, Detector::IbansV2].contains(&detector) {
                 hash.update(format!("{number} {name} {found:?}\n"));
                 with_secret += usize::from(detector == Detector::SecretsV2);
             }
@@ -176,10 +178,12 @@ fn long_arguments_are_decided_alike_with_and_without_their_estimate() {
         let arguments = json!({"notes": ["Nothing to see. ".repeat(500), texts.text()]});
         let arguments = parse(arguments.to_string(), &ProfileLimits::CALL).unwrap();
         let ruled_out = stack.estimate_call("t", arguments.root(), INLINE_LIMIT).ruled_out;
-        let decide =
-            |inputs| stack.decide_with("t", Some(arguments.root()), Pin::Free(None), inputs);
+        let decide = |inputs: &CallInputs| {
+            stack.decide_with("t", Some(arguments.root()), Pin::Free(None), inputs)
+        };
         let (verdict, _) = decide(CallInputs::UNKNOWN);
-        assert_eq!(decide(&CallInputs::UNKNOWN.ruling_out(ruled_out)).0, verdict);
+        let (with_estimate, _) = decide(&CallInputs::UNKNOWN.ruling_out(ruled_out));
+        assert_eq!(format!("{with_estimate:?}"), format!("{verdict:?}"));
         skipped += usize::from(ruled_out != DetectorSet::EMPTY);
         denied += usize::from(matches!(verdict, Verdict::Deny(_)));
     }
