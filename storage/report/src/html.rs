@@ -58,13 +58,17 @@ fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
     let (whom, when) = (esc(&whom), esc(&when));
     let verdict = evidence.report.verdict.name();
+    let title = match &evidence.paper {
+        Some(tested) => format!("{}: {}, {when}", paper::result_word(tested), tested.title),
+        None => format!("Audit report: {whom}, {when} ({verdict})"),
+    };
     write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta http-equiv=\"Content-Security-Policy\" \
          content=\"default-src 'none'; style-src 'unsafe-inline'\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>Audit report: {whom}, {when} ({verdict})</title>\n<style>\n{STYLE}</style>\n\
+         <title>{title}</title>\n<style>\n{STYLE}</style>\n\
          </head>\n<body>\n"
     )
 }

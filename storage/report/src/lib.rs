@@ -8,6 +8,7 @@
 //! one. As in the verifier, memory grows with the number of open calls and grants, not with the
 //! log.
 
+mod accounting;
 mod actors;
 mod approvers;
 mod basis;
@@ -17,6 +18,7 @@ mod events;
 mod export;
 mod html;
 mod json;
+mod money;
 mod order;
 mod paper;
 mod partial;
@@ -53,7 +55,9 @@ use tollbook_audit::tree::{Hash, leaf_hash};
 use tollbook_audit::users::AmbiguousUser;
 use tollbook_audit::verify::{Depth, VerifyFailure};
 
+pub use accounting::{Accounting, ItemClass};
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
+pub use money::PaperMoney;
 pub use paper::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
 pub use recheck::RecheckSummary;
 pub use signed::SignedRecords;

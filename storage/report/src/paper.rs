@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use tollbook_audit::hex;
 use tollbook_audit::report::{CheckpointCoverage, Report, Strictness};
 
+use crate::accounting::Accounting;
+use crate::money::PaperMoney;
+
 /// How a finding counts for the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FindingWeight {
@@ -51,15 +54,19 @@ pub struct PaperFinding {
     /// The values by which a row and a call are matched.
     pub key: String,
     pub detail: String,
+    /// That of the row, or else that of the call.
+    pub amount: Option<PaperMoney>,
 }
 
 impl PaperFinding {
-    pub const COLUMNS: [&str; 10] =
-        ["finding", "record", "call", "time", "user", "server", "tool", "line", "key", "detail"];
+    pub const COLUMNS: [&str; 12] = [
+        "finding", "record", "call", "time", "user", "server", "tool", "line", "key", "detail",
+        "amount", "currency",
+    ];
 
     /// A text for each of [`Self::COLUMNS`].
     #[must_use]
-    pub fn cells(&self) -> [String; 10] {
+    pub fn cells(&self) -> [String; 12] {
         let record = self.call.as_ref().map(|call| call.record);
         let [record, line] = [record, self.line].map(|it| it.map(|it| it.to_string()));
         let FindingCall { id, time, user, server, tool, .. } =
@@ -75,6 +82,8 @@ impl PaperFinding {
             line.unwrap_or_default(),
             self.key.clone(),
             self.detail.clone(),
+            self.amount.as_ref().map(PaperMoney::plain).unwrap_or_default(),
+            self.amount.as_ref().map(|money| money.currency.clone()).unwrap_or_default(),
         ]
     }
 }
@@ -86,8 +95,11 @@ pub struct WorkingPaper {
     /// Labels and texts, in display order.
     pub basis: Vec<(&'static str, String)>,
     pub totals: BTreeMap<FindingKind, u64>,
-    /// The calls and rows that were not tested, by reason.
-    pub left_out: BTreeMap<&'static str, u64>,
+    /// The sums of their amounts, by currency.
+    money: BTreeMap<String, BTreeMap<FindingKind, i128>>,
+    pub calls: Accounting,
+    /// `None` if the test reads no file with rows.
+    pub rows: Option<Accounting>,
     /// Why the result is incomplete, even if nothing was unchecked.
     pub gaps: Vec<String>,
     /// The first findings of each kind.
@@ -100,14 +112,19 @@ impl WorkingPaper {
     /// The findings of one kind that a paper keeps.
     pub const KEPT: u64 = 200;
 
-    /// An empty paper about a log that has been verified.
     #[must_use]
-    pub fn new(title: &'static str, log: &Report) -> Self {
+    pub fn new(title: &'static str) -> Self {
+        Self { title, ..Self::default() }
+    }
+
+    /// Adds the result of verifying one of the logs that the test reads.
+    pub fn add_log(&mut self, log: &Report) {
         let checkpoint = match log.covered {
             CheckpointCoverage::To { size, root } => format!("{size} records, root {}", hex(&root)),
             CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => "none".to_owned(),
         };
-        let mut basis = Vec::from([
+        let basis = &mut self.basis;
+        basis.extend([
             ("log", log.origin.clone().unwrap_or_default()),
             ("checkpoint", checkpoint),
             ("verification", log.verdict.name().to_owned()),
@@ -118,7 +135,8 @@ impl WorkingPaper {
         let limits = log.not_checked().into_iter().filter(|it| !it.starts_with("policy decisions"));
         basis.extend(limits.map(|line| ("not verified", line)));
         let failure = Some(log.exit_code(Strictness::Lenient)).filter(|code| *code != 0);
-        Self { title, basis, failure, ..Self::default() }
+        // Tampering has the lower exit code, and is the more important result.
+        self.failure = self.failure.into_iter().chain(failure).min();
     }
 
     #[must_use]
@@ -127,39 +145,68 @@ impl WorkingPaper {
     }
 
     /// Counts one more of a kind, and returns its total.
-    pub fn count(&mut self, kind: FindingKind) -> u64 {
+    pub fn count(&mut self, kind: FindingKind, amount: Option<&PaperMoney>) -> u64 {
+        if let Some(PaperMoney { units, currency }) = amount {
+            let sum = self.money.entry(currency.clone()).or_default().entry(kind).or_default();
+            *sum = sum.saturating_add(*units);
+        }
         let total = self.totals.entry(kind).or_default();
         *total += 1;
         *total
     }
 
     pub fn add(&mut self, finding: PaperFinding) {
-        if self.count(finding.kind) <= Self::KEPT {
+        if self.count(finding.kind, finding.amount.as_ref()) <= Self::KEPT {
             self.findings.push(finding);
         }
     }
 
-    pub fn leave_out(&mut self, reason: &'static str) {
-        *self.left_out.entry(reason).or_default() += 1;
+    /// The sum of each currency's amounts, for each kind that has any.
+    pub fn money(&self) -> impl Iterator<Item = (FindingKind, PaperMoney)> {
+        self.money.iter().flat_map(|(currency, sums)| {
+            let money = |units| PaperMoney { units, currency: currency.clone() };
+            sums.iter().map(move |(kind, units)| (*kind, money(*units)))
+        })
     }
 
-    /// The result as a word, and the exit code.
+    /// The accounting of the calls, and that of the rows.
+    pub fn accountings(&self) -> impl Iterator<Item = (&'static str, &Accounting)> {
+        let calls = self.is_verified().then_some(("calls", &self.calls));
+        calls.into_iter().chain(self.rows.as_ref().map(|rows| ("rows", rows)))
+    }
+
+    /// The number of findings of this weight.
+    #[must_use]
+    pub fn total_of(&self, weight: FindingWeight) -> u64 {
+        self.totals.iter().filter(|(kind, _)| kind.weight == weight).map(|(_, total)| total).sum()
+    }
+
+    /// The result as a word, and the exit code. Only here can a test pass.
     #[must_use]
     pub fn result(&self) -> (&'static str, u8) {
-        let has = |weight| self.totals.iter().any(|(kind, n)| kind.weight == weight && *n > 0);
+        let is_complete = self.total_of(FindingWeight::Unchecked) == 0
+            && self.gaps.is_empty()
+            && self.accountings().all(|(_, accounting)| accounting.is_complete());
         match self.failure {
             Some(code) => ("unverified", code),
-            None if has(FindingWeight::Exception) => ("exceptions", 3),
-            None if has(FindingWeight::Unchecked) || !self.gaps.is_empty() => ("incomplete", 4),
-            None => ("passed", 0),
+            None if self.total_of(FindingWeight::Exception) > 0 => ("exceptions", 3),
+            None if is_complete => ("passed", 0),
+            None => ("incomplete", 4),
         }
     }
 
-    /// The gaps, what was left out, and the basis, as labels and texts.
+    /// The gaps, the accounting with what was left out, and the basis, as labels and texts.
     pub fn facts(&self) -> impl Iterator<Item = (&'static str, String)> {
         let gaps = self.gaps.iter().map(|gap| ("incomplete", gap.clone()));
-        let left_out = self.left_out.iter().map(|(why, n)| ("left out", format!("{why}: {n}")));
-        gaps.chain(left_out).chain(self.basis.iter().cloned())
+        let accountings = self.accountings().flat_map(|(subject, accounting)| {
+            let left_out = accounting.left_out().map(|(reason, class, count)| {
+                ("left out", format!("{reason}: {count} ({})", class.name()))
+            });
+            [(if subject == "rows" { "all rows" } else { "all calls" }, accounting.equation())]
+                .into_iter()
+                .chain(left_out)
+        });
+        gaps.chain(accountings).chain(self.basis.iter().cloned())
     }
 
     /// Says how to see the findings that were not kept, if there are any.

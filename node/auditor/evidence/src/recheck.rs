@@ -6,8 +6,10 @@
 //! that may have been one is counted as not checked.
 
 mod approvals;
+mod auditor_coverage;
 mod auditor_ledger;
 mod auditor_policy;
+pub(crate) mod chain;
 mod check_decisions;
 mod checker;
 pub(crate) mod evaluate;
@@ -37,9 +39,10 @@ use tollbook_audit::unhex;
 use tollbook_report::{PaperFinding, RecheckSummary, SignedRecords, WorkingPaper};
 
 pub use self::auditor_policy::AuditorPolicy;
+pub use self::chain::LogToTest;
+use self::chain::{ChainedLog, test_logs};
 use self::checker::{CallChecker, PolicyTest};
 pub use self::population::Population;
-use self::population::{CallSurvey, PaperDraft};
 use self::quotas::ResumedCalls;
 use self::read_ahead::{Items, read_ahead};
 use self::records::CheckedOutcome;
@@ -73,6 +76,12 @@ pub enum RecheckError {
     /// The auditor has chosen a server that no record names.
     #[error("the log has no server `{name}`; it has: {known}")]
     Server { name: String, known: String },
+    /// The auditor has given logs that no restore connects.
+    #[error(
+        "the log `{later}` does not continue `{earlier}`; give every log of one chain once, or \
+         choose one log of an archive with `--log-id`"
+    )]
+    NoChain { earlier: String, later: String },
 }
 
 /// An event that a running recheck reports to its caller.
@@ -85,6 +94,9 @@ pub enum RecheckEvent<'a> {
     /// The percentage of records checked so far.
     Progress(u64),
 }
+
+/// Receives the events of a running recheck.
+pub type TellEvent<'a> = &'a mut dyn FnMut(RecheckEvent<'_>);
 
 /// Verifies an export or a log, and then checks its allowed calls. Without `identities`, only calls
 /// whose decision does not depend on an argument's value can be checked.
@@ -122,42 +134,32 @@ impl std::fmt::Debug for PayloadAccess<'_> {
     }
 }
 
-/// Verifies an export or a log, and then tests the calls that ran against an auditor's policy.
-pub fn recheck_against(
-    (export, options): (&Path, &VerifyOptions),
-    access: PayloadAccess<'_>,
-    (rules, population): (&AuditorPolicy, &Population),
-    tell: &mut dyn FnMut(RecheckEvent<'_>),
+/// Verifies a chain of logs, and then tests the calls that ran against an auditor's policy.
+pub fn recheck_against<'a>(
+    logs: Vec<LogToTest<'_>>,
+    (rules, population): (&'a AuditorPolicy, &'a Population),
+    tell: TellEvent<'a>,
 ) -> Result<WorkingPaper, RecheckError> {
-    let verification = dir::verify(export, options);
-    let paper = WorkingPaper::new("test of a policy", &verification);
-    if !paper.is_verified() {
-        return Ok(paper);
-    }
-    let mut payloads = CallPayloads::open(export, &verification, access)?;
-    let (folder, mut survey) = (LogFolder::from(export), CallSurvey::default());
-    let mut sets = SetSurvey::new(&verification);
-    let records = SignedRecords::open(&folder, &verification)?;
-    let FirstPass { history, resumed, records, unsigned } =
-        first_pass(records, &verification, &mut |index, record| {
-            sets.note(index, record).and_then(|()| survey.note(index, record))
-        })?;
-    let log = (&verification, &history);
-    let draft = PaperDraft::new(paper, log, (survey, unsigned), population, &mut *tell)?;
-    let mut test = PolicyTest::new(rules, draft);
-    let mut checker = CallChecker::new(&history, resumed, sets, verification.partial.as_ref());
-    for (done, record) in (0..).zip(SignedRecords::open(&folder, &verification)?) {
-        let (index, record) = record?;
-        checker.record(index, &record, payloads.of(index, &record)?, Some(&mut test))?;
-        progress(done, records, test.draft().tell);
-    }
-    let (mut paper, violating) = (test.finish(), checker.finish().violating);
-    if violating > 0 {
-        let text =
-            format!("calls that broke the gateway's own policies: {violating}; see `recheck`");
-        paper.basis.push(("warning", text));
-    }
-    Ok(paper)
+    test_logs("test of a policy", logs, (population, tell), |draft, chain| {
+        let (mut test, mut violating) = (PolicyTest::new(rules, draft), 0);
+        for ChainedLog { folder, verification, mut payloads, pass, sets } in chain {
+            let partial = verification.partial.as_ref();
+            let mut checker = CallChecker::new(&pass.history, pass.resumed, sets, partial);
+            for record in SignedRecords::open(&folder, &verification)? {
+                let (index, record) = record?;
+                checker.record(index, &record, payloads.of(index, &record)?, Some(&mut test))?;
+                test.draft().advance();
+            }
+            violating += checker.finish().violating;
+        }
+        let mut paper = test.finish();
+        if violating > 0 {
+            let text =
+                format!("calls that broke the gateway's own policies: {violating}; see `recheck`");
+            paper.basis.push(("warning", text));
+        }
+        Ok(paper)
+    })
 }
 
 /// Rechecks a log that has been verified, for its report. `None` if the verification failed.
@@ -292,7 +294,7 @@ fn check(
     Ok(RecheckReport { verification, totals })
 }
 
-pub(crate) fn progress(done: u64, records: u64, tell: &mut dyn FnMut(RecheckEvent<'_>)) {
+fn progress(done: u64, records: u64, tell: &mut dyn FnMut(RecheckEvent<'_>)) {
     if done > 0 && done.is_multiple_of(PROGRESS_EVERY) {
         tell(RecheckEvent::Progress(done * 100 / records));
     }
@@ -320,7 +322,7 @@ type NoteRecord<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), HistoryError>;
 
 /// Collects the data from later records that a call's check needs: the baseline after a prune, and
 /// whether the call is resumed. `note` sees each record.
-pub(crate) fn first_pass(
+fn first_pass(
     signed: impl Iterator<Item = ReadRecord>,
     verification: &Report,
     note: NoteRecord<'_>,

@@ -10,7 +10,8 @@ use tollbook_archive::{
     ArchiveError, ObjectFault, ObjectProblem, UnpackPurpose, is_archive, unpack_folder,
 };
 use tollbook_audit::check::Check;
-use tollbook_audit::dir::VerifyOptions;
+use tollbook_audit::dir::{VerifyOptions, log_dir};
+use tollbook_audit::layout::CHECKPOINT;
 use tollbook_audit::payload::verify_with_payloads;
 use tollbook_audit::platform::set_mode;
 use tollbook_audit::report::{Report, VerificationResult, VerifyFailure};
@@ -40,6 +41,17 @@ impl LogChoiceArgs {
     pub fn open(&self, dir: &Path) -> Result<OpenedLog, CommandFailure> {
         self.check(dir)?;
         self.unpack(dir, UnpackPurpose::Read).map_err(not_unpacked)
+    }
+
+    /// Like [`Self::open`], but opens all logs of an archive unless one was chosen.
+    pub(crate) fn open_all(&self, dir: &Path) -> Result<Vec<OpenedLog>, CommandFailure> {
+        self.check(dir)?;
+        match self.unpack(dir, UnpackPurpose::Read) {
+            Err(ArchiveError::SeveralLogs(logs)) => {
+                logs.into_iter().map(|log| Self { log_id: Some(log) }.open(dir)).collect()
+            }
+            opened => opened.map(|log| vec![log]).map_err(not_unpacked),
+        }
     }
 
     /// Verifies the log in `dir`. A damaged or missing object of an archive is the finding.
@@ -137,6 +149,11 @@ impl OpenedLog {
         self.unpacked.as_ref().map_or(&*self.named, TempDir::path)
     }
 
+    /// The log ID that its newest checkpoint claims.
+    pub(crate) fn claimed_id(&self) -> Option<String> {
+        first_line(&log_dir(self.path()).join(CHECKPOINT))
+    }
+
     pub const fn is_temporary(&self) -> bool {
         self.unpacked.is_some()
     }
@@ -148,4 +165,9 @@ impl OpenedLog {
             self.named.display()
         ));
     }
+}
+
+/// The first line of a checkpoint is its log's ID.
+pub(crate) fn first_line(checkpoint: &Path) -> Option<String> {
+    Some(std::fs::read_to_string(checkpoint).ok()?.lines().next()?.to_owned())
 }

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod calls;
+pub mod evidence;
 pub mod folder;
 pub mod history;
 mod paper;

@@ -9,12 +9,11 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
-use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::hex;
-use tollbook_evidence::recheck::{Population, RecheckError, RecheckEvent};
-use tollbook_evidence::reconcile::decode;
-use tollbook_report::{EvidenceQuery, Format, PaperFinding, WorkingPaper};
+use tollbook_evidence::recheck::{LogToTest, Population, RecheckError, RecheckEvent, TellEvent};
+use tollbook_report::{EvidenceQuery, FindingKind, Format, ItemClass, PaperFinding, WorkingPaper};
 
+use crate::evidence::{EvidenceArgs, EvidenceLog, logs_to_test};
 use crate::failure::{CommandFailure, Exit};
 use crate::out::{self, Output};
 
@@ -33,10 +32,10 @@ enum PaperFormat {
 
 #[derive(Args, Debug)]
 pub(crate) struct PaperArgs {
-    /// Test only the calls to this server; repeatable
+    /// Report only the calls to this server; repeatable
     #[arg(long = "server", value_name = "NAME")]
     servers: Vec<String>,
-    /// Test only the calls of this tool; repeatable
+    /// Report only the calls of this tool; repeatable
     #[arg(long = "tool", value_name = "NAME")]
     tools: Vec<String>,
     /// Start of the period: a date in UTC, a time such as `2026-04-01T12:00:00+02:00`, or `30d`
@@ -45,6 +44,9 @@ pub(crate) struct PaperArgs {
     /// End of the period, in the same forms; a date includes the whole day
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
+    /// A path, tool or mark that you expect no call to have; repeatable
+    #[arg(long, value_name = "NAME")]
+    absent: Vec<String>,
     /// Like --output, but also offers CSV, and the HTML report with the working paper in it
     #[arg(long, value_enum, value_name = "FORMAT")]
     format: Option<PaperFormat>,
@@ -59,7 +61,7 @@ impl AuditorFiles {
     pub(crate) fn read<T>(
         &mut self,
         (label, path): (&'static str, &Path),
-        encoding: Option<&str>,
+        decode: impl FnOnce(&[u8]) -> Result<String, String>,
         parse: impl FnOnce(String) -> Result<T, String>,
     ) -> Result<T, CommandFailure> {
         let unusable = |why: String| {
@@ -75,38 +77,58 @@ impl AuditorFiles {
         }
         let name = path.file_name().unwrap_or_default().display();
         self.0.push((label, format!("{name}, SHA-256 {}", hex(&Sha256::digest(&bytes)))));
-        let text = decode(&bytes, encoding);
+        let text = decode(&bytes);
         drop(bytes);
         text.and_then(parse).map_err(unusable)
     }
 }
 
-type TellEvent<'a> = &'a mut dyn FnMut(RecheckEvent<'_>);
+/// What a test reads, and how its paper is printed.
+pub(crate) struct PaperRun<'a> {
+    pub(crate) evidence: &'a EvidenceArgs,
+    pub(crate) files: AuditorFiles,
+    pub(crate) population: Population,
+    pub(crate) output: Output,
+}
 
 impl PaperArgs {
-    /// Runs a test, and prints its paper. CSV and JSON are printed as the findings come, since
-    /// there can be more than fit in memory.
-    pub(crate) fn run(
-        &self,
-        (log, options, output): (&Path, &VerifyOptions, Output),
-        files: AuditorFiles,
-        test: impl FnOnce(&Population, TellEvent<'_>) -> Result<WorkingPaper, RecheckError>,
-    ) -> Result<Exit, CommandFailure> {
-        let period = EvidenceQuery::new(None, self.since.as_deref(), self.until.as_deref())
-            .map_err(|error| CommandFailure::of_log(Exit::Usage, error))?;
-        let population = Population {
+    fn period(&self) -> Result<EvidenceQuery, CommandFailure> {
+        EvidenceQuery::new(None, self.since.as_deref(), self.until.as_deref())
+            .map_err(|error| CommandFailure::of_log(Exit::Usage, error))
+    }
+
+    pub(crate) fn population(&self) -> Result<Population, CommandFailure> {
+        let period = self.period()?;
+        Ok(Population {
             servers: self.servers.clone(),
             tools: self.tools.clone(),
             since: period.from.map(|time| time.0),
             until: period.until.map(|time| time.0),
-        };
+            absent: self.absent.clone(),
+        })
+    }
+
+    /// Runs a test, and prints its paper. CSV and JSON are printed as the findings come, since
+    /// there can be more than fit in memory.
+    pub(crate) fn run(
+        &self,
+        PaperRun { evidence, files, population, output }: PaperRun<'_>,
+        logs: &mut [EvidenceLog],
+        test: impl FnOnce(
+            Vec<LogToTest<'_>>,
+            &Population,
+            TellEvent<'_>,
+        ) -> Result<WorkingPaper, RecheckError>,
+    ) -> Result<Exit, CommandFailure> {
+        let (identities, options) = (evidence.identities()?, evidence.verify_options(logs));
         let format = self.format.unwrap_or(match output {
             Output::Table => PaperFormat::Table,
             Output::Json => PaperFormat::Json,
             Output::Jsonl => PaperFormat::Jsonl,
         });
         let (mut printed, mut is_first) = (Ok(()), true);
-        let tested = test(&population, &mut |event| match event {
+        let to_test = logs_to_test(logs, options.clone(), identities.as_ref());
+        let tested = test(to_test, &population, &mut |event| match event {
             RecheckEvent::Progress(percent) => progress(&format!("checking calls: {percent}%")),
             RecheckEvent::Finding(finding) if printed.is_ok() => {
                 printed = print_finding(finding, format, std::mem::take(&mut is_first));
@@ -115,7 +137,8 @@ impl PaperArgs {
         });
         progress("");
         let mut paper = tested.map_err(|error| {
-            let is_usage = matches!(error, RecheckError::Server { .. });
+            let is_usage =
+                matches!(error, RecheckError::Server { .. } | RecheckError::NoChain { .. });
             CommandFailure::of_log(if is_usage { Exit::Usage } else { Exit::Inconclusive }, error)
         })?;
         let command =
@@ -133,7 +156,11 @@ impl PaperArgs {
                 out::text(&format!("{start}],{}", summary.strip_prefix('{').unwrap_or(&summary)))
             }
             PaperFormat::Html => {
-                let mut report = tollbook_report::report(log, &period, options);
+                // The paper covers all logs, and the report behind it the first that was named.
+                let first = logs.iter().zip(&options).next();
+                let (log, options) = first.ok_or_else(|| CommandFailure::usage("name a log"))?;
+                let mut report =
+                    tollbook_report::report(log.folder.path(), &self.period()?, options);
                 report.paper = Some(paper);
                 report.write(Format::Html, &mut io::stdout().lock()).map_err(CommandFailure::Stdout)
             }
@@ -185,22 +212,38 @@ fn print_csv_end(paper: &WorkingPaper, needs_header: bool) -> Result<(), Command
     if needs_header {
         out::csv_line(&PaperFinding::COLUMNS)?;
     }
-    let line =
-        |kind, key, text: &str| out::csv_line(&[kind, "", "", "", "", "", "", "", key, text]);
+    let with_money = |kind, key, text: &str, amount: &str, currency: &str| {
+        out::csv_line(&[kind, "", "", "", "", "", "", "", key, text, amount, currency])
+    };
+    let line = |kind, key, text: &str| with_money(kind, key, text, "", "");
     line("result", paper.title, paper.result().0)?;
     for (kind, total) in &paper.totals {
         line("total", kind.name, &total.to_string())?;
+    }
+    for (kind, sum) in paper.money() {
+        with_money("amount", kind.name, "", &sum.plain(), &sum.currency)?;
     }
     paper.facts().try_for_each(|(label, text)| line("basis", label, &text))
 }
 
 fn summary(paper: &WorkingPaper) -> Value {
     let totals = paper.totals.iter().map(|(kind, total)| (kind.name.to_owned(), json!(total)));
+    let left_out = paper.accountings().flat_map(|(_, accounting)| accounting.left_out());
+    let accountings = paper.accountings().map(|(subject, accounting)| {
+        let classes = ItemClass::ALL.map(|class| (class.name(), accounting.count(class)));
+        let counts = classes.into_iter().chain([("all", accounting.total)]);
+        (subject.to_owned(), Value::from_iter(counts))
+    });
+    let amounts = paper.money().map(|(kind, sum)| {
+        json!({"finding": kind.name, "currency": sum.currency, "amount": sum.plain()})
+    });
     json!({
         "test": paper.title,
         "result": paper.result().0,
         "totals": Map::from_iter(totals),
-        "left_out": paper.left_out,
+        "amounts": Value::from_iter(amounts),
+        "accounting": Map::from_iter(accountings),
+        "left_out": Value::from_iter(left_out.map(|(reason, _, count)| (reason, count))),
         "incomplete": paper.gaps,
         "basis": paper.basis,
     })
@@ -219,13 +262,23 @@ fn table(paper: &WorkingPaper) -> String {
         Vec::from([kind.label.to_owned(), total.to_string(), bar])
     });
     let facts = paper.facts().map(|(label, text)| Vec::from([label.to_owned(), text]));
-    let mut parts = Vec::from_iter((!heads.is_empty()).then(|| out::table_text(&heads, rows)));
+    let result = format!("{}: {}\n", paper.title, paper.result().0);
+    let mut parts = Vec::from([result.clone()]);
+    parts.extend((!heads.is_empty()).then(|| out::table_text(&heads, rows)));
     parts.extend(paper.more().map(|more| more + "\n"));
     parts.push(out::table_text(&[], facts));
     parts.push(out::table_text(&[], totals));
+    let sums = Vec::from_iter(paper.money().map(|(kind, sum)| (kind, sum.grouped(), sum.currency)));
+    if let Some(width) = sums.iter().map(|(_, sum, _)| sum.len()).max() {
+        let line = |(kind, sum, currency): (FindingKind, _, _)| {
+            Vec::from([kind.label.to_owned(), format!("{sum:>width$}"), currency])
+        };
+        parts.push(out::table_text(&["amounts", "sum", "currency"], sums.into_iter().map(line)));
+    }
     let warnings = paper.basis.iter().filter(|(label, _)| *label == "warning").count();
     parts.extend((warnings > 0).then(|| format!("warnings above: {warnings}\n")));
-    parts.push(format!("{}: {}\n", paper.title, paper.result().0));
+    // A long paper's first line has scrolled away.
+    parts.push(result);
     parts.join("\n")
 }
 

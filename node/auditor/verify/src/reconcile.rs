@@ -2,28 +2,36 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
-use tollbook_evidence::calls::PayloadSource;
-use tollbook_evidence::reconcile::{ColumnPair, LedgerRows, ReconcileOptions, reconcile};
+use tollbook_evidence::auditor_files::{decode, decode_whole};
+use tollbook_evidence::reconcile::{
+    ColumnPair, LedgerMapping, LedgerRows, ReconcileOptions, reconcile,
+};
 
+use crate::evidence::{EvidenceArgs, EvidenceLog};
 use crate::failure::{CommandFailure, Exit};
-use crate::folder::OpenedLog;
 use crate::out::Output;
-use crate::paper::{AuditorFiles, PaperArgs};
-use crate::recheck::{EvidenceArgs, payload_access};
+use crate::paper::{AuditorFiles, PaperArgs, PaperRun};
 
 #[derive(Args, Debug)]
-#[command(mut_arg("tools", |arg| arg.required(true)))]
+#[command(mut_arg("tools", |arg| arg.required_unless_present("mapping")))]
+#[command(group = ArgGroup::new("mapped").multiple(true).conflicts_with("mapping").args([
+    "keys", "compare", "time", "time_format", "within_minutes", "ignore_sign", "exact_keys",
+]))]
 pub struct ReconcileArgs {
     #[command(flatten)]
-    pub evidence: EvidenceArgs,
-    /// CSV or JSON Lines file from the system of record, for the same period
+    evidence: EvidenceArgs,
+    /// CSV, JSON or JSON Lines file from the system of record, for the same period
     #[arg(value_name = "FILE")]
     rows: PathBuf,
-    /// Column that identifies a row, and its value in a call: `args.…`, `result.…`, `call` or
-    /// `user`; repeatable
-    #[arg(long = "match", value_name = "COLUMN=PATH", required = true)]
+    /// JSON file with your choices, in place of --match and the flags after it. It can also filter
+    /// rows and calls, find keys inside texts, and convert minor units
+    #[arg(long, value_name = "FILE")]
+    mapping: Option<PathBuf>,
+    /// Column that identifies a row, and its value in a call: `args.…`, `result.…`, `text`, `call`
+    /// or `user`; repeatable
+    #[arg(long = "match", value_name = "COLUMN=PATH", required_unless_present = "mapping")]
     keys: Vec<ColumnPair>,
     /// Column that must equal a value of the call; end the path in `/100` if the call has cents;
     /// repeatable
@@ -54,30 +62,52 @@ pub struct ReconcileArgs {
     paper: PaperArgs,
 }
 
-/// Prints the working paper for the log in `folder`. `decrypted` has the payloads of a backup.
+impl ReconcileArgs {
+    /// Opens the logs that the arguments name.
+    pub fn open(&self) -> Result<Vec<EvidenceLog>, CommandFailure> {
+        self.evidence.open(true)
+    }
+
+    fn options_of_flags(&self) -> ReconcileOptions {
+        let mut options = ReconcileOptions::default();
+        options.keys.clone_from(&self.keys);
+        options.compared.clone_from(&self.compare);
+        options.time.clone_from(&self.time);
+        options.time_format.clone_from(&self.time_format);
+        options.within_us = u64::from(self.within_minutes) * 60_000_000;
+        options.ignores_sign = self.ignore_sign;
+        options.has_exact_keys = self.exact_keys;
+        options
+    }
+}
+
+/// Prints the working paper for the logs.
 pub fn run(
     args: &ReconcileArgs,
-    folder: &OpenedLog,
-    decrypted: Option<&mut (dyn PayloadSource + Send)>,
+    logs: &mut [EvidenceLog],
     output: Output,
 ) -> Result<Exit, CommandFailure> {
-    let matching = ReconcileOptions {
-        keys: args.keys.clone(),
-        compared: args.compare.clone(),
-        time: args.time.clone(),
-        time_format: args.time_format.clone(),
-        within_us: u64::from(args.within_minutes) * 60_000_000,
-        decimal_mark: args.decimal.as_ref().map(|mark| if mark == "comma" { ',' } else { '.' }),
-        ignores_sign: args.ignore_sign,
-        has_exact_keys: args.exact_keys,
-    };
     let mut files = AuditorFiles::default();
-    let rows = files.read(("file", &args.rows), args.encoding.as_deref(), |text| {
-        LedgerRows::read(text, &matching)
-    })?;
-    let (identities, options) = (args.evidence.identities()?, args.evidence.verify_options());
-    let access = payload_access(identities.as_ref(), decrypted);
-    args.paper.run((folder.path(), &options, output), files, |population, tell| {
-        reconcile((folder.path(), &options), access, (rows, population), tell)
-    })
+    let LedgerMapping { mut options, tools, servers, absent, encoding } = match &args.mapping {
+        Some(path) => files.read(("mapping", path), decode_whole, |it| LedgerMapping::read(&it))?,
+        None => LedgerMapping { options: args.options_of_flags(), ..LedgerMapping::default() },
+    };
+    let mut population = args.paper.population()?;
+    population.tools.extend(tools);
+    population.servers.extend(servers);
+    population.absent.extend(absent);
+    if population.tools.is_empty() {
+        return Err(CommandFailure::usage("the mapping has no `tools`; add them, or pass --tool"));
+    }
+    // These two can differ between two exports of one bank, so their flags override a mapping.
+    let mark = args.decimal.as_ref().map(|mark| if mark == "comma" { ',' } else { '.' });
+    options.decimal_mark = mark.or(options.decimal_mark);
+    let encoding = args.encoding.as_deref().or(encoding.as_deref());
+    let rows = files.read(
+        ("file", &args.rows),
+        |bytes| decode(bytes, encoding),
+        |text| LedgerRows::read(text, &options),
+    )?;
+    let run = PaperRun { evidence: &args.evidence, files, population, output };
+    args.paper.run(run, logs, |logs, population, tell| reconcile(logs, (rows, population), tell))
 }

@@ -6,10 +6,10 @@ use tollbook_audit::dir::VerifyOptions;
 use tollbook_evidence::recheck::{RecheckError, summary};
 use tollbook_report::{Evidence, EvidenceQuery, RecheckSummary, StagedExport};
 
+use crate::evidence::identities;
 use crate::failure::{CommandFailure, Exit};
 use crate::folder::OpenedLog;
 use crate::out::warn;
-use crate::recheck::identities;
 
 /// Verifies and rechecks the log. `identity` is the file with the key for an export's payloads.
 pub fn prepare(

@@ -8,7 +8,7 @@ use crate::show::count;
 use crate::summary::{SERVERS_MAX, SummaryPage};
 use tollbook_audit::report::VerificationResult;
 
-const SIGN: &str = "\
+pub(super) const SIGN: &str = "\
 <div class=\"sign\">
 <p>Name</p><p>Organisation</p><p>Trust file received from</p>
 <p>Date</p><p>Signature</p><p>Remarks</p>
@@ -56,7 +56,10 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
 
 fn result(evidence: &Evidence, summary: &SummaryPage, out: &mut dyn Write) -> io::Result<()> {
     let report = &evidence.report;
+    let has_failed_test = evidence.paper.as_ref().is_some_and(|paper| paper.result().1 != 0);
     let class = match report.verdict {
+        // Green would suggest that the test has passed.
+        VerificationResult::Valid if has_failed_test => "plain",
         VerificationResult::Valid if summary.cautions.is_empty() => "good",
         VerificationResult::Exceptions | VerificationResult::Valid => "look",
         VerificationResult::Diverged

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use tollbook_policy::json::line_and_column;
 use tollbook_policy::{CallerClaims, Policy, PolicyStack, Severity};
 
+use crate::auditor_files::read_json;
 use crate::history::user_key;
 
 #[derive(Debug, Default, Deserialize)]
@@ -29,8 +31,6 @@ struct UserEntry {
 #[derive(Debug)]
 pub struct AuditorPolicy {
     pub(super) policy: PolicyStack,
-    /// The tools that it names.
-    pub(super) tools: Vec<String>,
     groups: HashMap<String, Vec<String>>,
     claims: HashMap<String, CallerClaims>,
     /// In their normal forms.
@@ -54,14 +54,25 @@ fn compiled(text: &str) -> Result<Policy, String> {
     Ok(policy)
 }
 
+/// The line of a JSON string.
+fn line_of(text: &str, string: &str) -> u32 {
+    line_and_column(text, text.rfind(&format!("\"{string}\"")).unwrap_or(0)).0
+}
+
+/// A name with a stray space would match nothing, and so hide an exception.
+fn check_unpadded<'n>(
+    text: &str,
+    mut names: impl Iterator<Item = &'n String>,
+) -> Result<(), String> {
+    names.find(|name| name.trim() != **name).map_or(Ok(()), |padded| {
+        Err(format!("line {}: `{padded}` has a space at one end; remove it", line_of(text, padded)))
+    })
+}
+
 impl AuditorPolicy {
     /// Compiles a policy, or says what is wrong with it.
     pub fn new(text: &str) -> Result<Self, String> {
-        let document: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
-        let tools = document.get("tools").and_then(|tools| tools.as_object());
-        let tools = tools.into_iter().flat_map(|tools| tools.keys());
         Ok(Self {
-            tools: tools.filter(|name| *name != "*").cloned().collect(),
             policy: PolicyStack::new(Arc::new(compiled(text)?), None, Vec::new()),
             groups: HashMap::new(),
             claims: HashMap::new(),
@@ -72,8 +83,13 @@ impl AuditorPolicy {
 
     /// Adds a file of facts, or says what is wrong with it.
     pub fn supply(&mut self, text: &str) -> Result<(), String> {
-        let file: FactsFile = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let (file, mut users): (FactsFile, _) = (read_json(text)?, HashSet::new());
         for (name, UserEntry { groups, claims }) in file.users {
+            check_unpadded(text, groups.iter().flatten().chain([&name]))?;
+            if !users.insert(user_key(&name)) {
+                let line = line_of(text, &name);
+                return Err(format!("line {line}: the user `{name}` is listed twice; merge both"));
+            }
             self.groups.extend(groups.map(|groups| (user_key(&name), groups)));
             if let Some(claims) = claims {
                 let claims = CallerClaims::parse(claims.get().to_owned());
@@ -93,14 +109,19 @@ impl AuditorPolicy {
             let normal = normal.collect::<Result<_, _>>()?;
             self.sets.insert(name, normal);
         }
+        check_unpadded(
+            text,
+            file.checks.iter().flat_map(|(name, calls)| calls.keys().chain([name])),
+        )?;
         self.decisions = file.checks;
         Ok(())
     }
 
-    /// The policy's warnings, without those about `default`, which are meant for a grant's policy.
+    /// The policy's warnings, without those that are meant for a grant's policy: about `default`,
+    /// and about missing arguments, which the paper counts.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let all = self.policy.own().warnings().iter();
-        all.filter(|it| !matches!(it.code, "TB-POL-114" | "TB-POL-115"))
+        all.filter(|it| !matches!(it.code, "TB-POL-108" | "TB-POL-114" | "TB-POL-115"))
             .map(|it| format!("line {} of the policy: {} ({})", it.line, it.message, it.code))
     }
 

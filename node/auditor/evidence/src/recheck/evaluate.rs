@@ -150,8 +150,8 @@ impl<'h> CallEvaluator<'h> {
         let mut inputs = inputs::recorded(intent, (policy, tool), found)?;
         let json = self.parse(intent, policy, arguments, found)?;
         let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
-        let decisions = self.editions(policy, intent.t).iter().map(|edition| {
-            inputs.edition = *edition;
+        let decisions = self.editions(policy, intent.t).map(|edition| {
+            inputs.edition = edition;
             policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs)
         });
         let (verdict, layer) = decisions.min_by_key(|(verdict, _)| match verdict {
@@ -168,19 +168,22 @@ impl<'h> CallEvaluator<'h> {
         }
     }
 
-    /// The editions by which a call of this time may have been evaluated. There are two just after
-    /// an upgrade, and if the records do not show the cluster version.
-    fn editions(&self, policy: &PolicyStack, t: u64) -> &'static [ConditionEdition] {
-        use ConditionEdition::{First, Second};
-        if policy.policies().all(|it| it.language() < LanguageVersion::ParsedConditions) {
-            return &[Second];
-        }
+    /// The editions by which a call of this time may have been evaluated, newest first. There are
+    /// several just after an upgrade, and if the records do not show the cluster version.
+    fn editions(
+        &self,
+        policy: &PolicyStack,
+        t: u64,
+    ) -> impl Iterator<Item = ConditionEdition> + use<> {
         let at = |t| self.history.cluster_version(t).map(ConditionEdition::of_cluster_version);
-        match (at(t.saturating_sub(IN_FLIGHT_US)), at(t)) {
-            (_, Some(First)) => &[First],
-            (Some(Second), _) => &[Second],
-            (Some(First) | None, Some(Second) | None) => &[Second, First],
-        }
+        let newest = at(t).unwrap_or_default();
+        let oldest =
+            if policy.policies().all(|it| it.language() < LanguageVersion::ParsedConditions) {
+                newest
+            } else {
+                at(t.saturating_sub(IN_FLIGHT_US)).unwrap_or(ConditionEdition::First)
+            };
+        ConditionEdition::ALL.into_iter().rev().filter(move |it| (oldest..=newest).contains(it))
     }
 
     /// A request for an MCP Apps page has the definition of the tool that names the page.

@@ -1,15 +1,24 @@
-//! Chooses the calls that an auditor's test covers, and collects its findings.
+//! Chooses the calls that an auditor's test reports, and collects its findings.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use tollbook_audit::execution::Execution;
 use tollbook_audit::read::RecordKind;
-use tollbook_audit::report::Report;
-use tollbook_report::{FindingCall, PaperFinding, WorkingPaper};
+use tollbook_report::ItemClass::{self, Excluded, Tested};
+use tollbook_report::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
 
+use super::chain::{ChainedLog, gaps};
 use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
-use super::{RecheckError, RecheckEvent};
-use crate::history::{History, HistoryError, rfc_3339};
+use super::{RecheckError, RecheckEvent, TellEvent};
+use crate::history::{HistoryError, rfc_3339};
+
+pub(crate) const OUTSIDE_PERIOD: &str = "calls outside the period";
+pub(crate) const FURTHER_ROUNDS: &str = "further input rounds of one call";
+pub(crate) const SKIPPED: FindingKind = FindingKind {
+    weight: FindingWeight::Note,
+    name: "skipped_row",
+    label: "Skipped titles and sums",
+};
 
 /// The calls that the auditor has chosen. An empty list means all.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +29,8 @@ pub struct Population {
     pub since: Option<u64>,
     /// Exclusive.
     pub until: Option<u64>,
+    /// The paths, tools and marks that the auditor expects to be absent.
+    pub absent: Vec<String>,
 }
 
 impl Population {
@@ -27,15 +38,26 @@ impl Population {
         self.since.unwrap_or(0)..self.until.unwrap_or(u64::MAX)
     }
 
-    fn describe(&self) -> String {
+    pub(crate) fn has_tool(&self, tool: &str) -> bool {
+        let start = tool.strip_suffix(CUT);
+        let is_it = |name: &String| name == tool || start.is_some_and(|it| name.starts_with(it));
+        self.tools.is_empty() || self.tools.iter().any(is_it)
+    }
+
+    pub(crate) fn expects_absent(&self, name: &str) -> bool {
+        self.absent.iter().any(|absent| absent == name)
+    }
+
+    /// An end that the auditor has left open is that of the logs.
+    fn describe(&self, (first, last): (u64, u64)) -> String {
         let listed = |names: &[String]| match names {
             [] => "all".to_owned(),
             names => names.join(", "),
         };
         format!(
             "tool calls that may have run, from {} until {}; servers: {}; tools: {}",
-            self.since.map_or_else(|| "the first record".to_owned(), rfc_3339),
-            self.until.map_or_else(|| "the checkpoint".to_owned(), rfc_3339),
+            self.since.map_or_else(|| format!("the first record ({})", rfc_3339(first)), rfc_3339),
+            self.until.map_or_else(|| format!("the checkpoint ({})", rfc_3339(last)), rfc_3339),
             listed(&self.servers),
             listed(&self.tools)
         )
@@ -50,14 +72,13 @@ pub(crate) struct CallSurvey {
     turned_away: HashSet<Box<str>>,
     /// The input rounds that a later call continues.
     continued: HashSet<Box<str>>,
-    last_time: u64,
+    intents: u64,
 }
 
 impl CallSurvey {
     pub(crate) fn note(&mut self, index: u64, record: &[u8]) -> Result<(), HistoryError> {
         if RecordKind::Outcome.is_of(record) {
             let outcome: CheckedOutcome<'_> = parse(index, record)?;
-            self.last_time = outcome.t;
             if outcome.execution() == Execution::DidNotRun {
                 let calls =
                     if outcome.may_be_unsent() { &mut self.unsent } else { &mut self.turned_away };
@@ -65,7 +86,7 @@ impl CallSurvey {
             }
         } else if RecordKind::Intent.is_of(record) {
             let intent: CheckedIntent<'_> = parse(index, record)?;
-            self.last_time = intent.t;
+            self.intents += 1;
             let earlier = intent.resumes.as_deref().filter(|_| intent.is_allowed());
             self.continued.extend(earlier.map(Box::from));
         }
@@ -73,91 +94,121 @@ impl CallSurvey {
     }
 }
 
+/// How one intent relates to the population.
+pub(crate) struct CallStanding<'i> {
+    /// Its tool, if it is a tool call that may have run. Such a call can matter for the findings
+    /// about others, even if it is not reported itself.
+    pub(crate) ran: Option<&'i str>,
+    /// Whether its server and its tool were chosen.
+    pub(crate) is_chosen: bool,
+    /// Its class and the reason, unless it is in the population.
+    pub(crate) left_out: Option<(ItemClass, &'static str)>,
+}
+
+/// How many calls had something that a test reads.
+pub(crate) struct Presence<'a> {
+    /// What `--absent` calls it.
+    pub(crate) name: &'a str,
+    /// Such as "the tool `pay`".
+    pub(crate) description: String,
+    pub(crate) calls: u64,
+    /// The calls that could have had it.
+    pub(crate) among: Option<u64>,
+}
+
 /// A working paper while it is written.
 pub(crate) struct PaperDraft<'a> {
     pub(crate) paper: WorkingPaper,
     pub(crate) population: &'a Population,
-    pub(crate) tell: &'a mut dyn FnMut(RecheckEvent<'_>),
     /// The periods from which calls may be missing, with inclusive ends.
     pub(crate) blind: Vec<(u64, u64)>,
+    /// The time of the last signed record.
+    pub(crate) last_time: u64,
+    tell: TellEvent<'a>,
     survey: CallSurvey,
     server_ids: BTreeSet<String>,
-    /// The tools that the auditor has named, and that no call so far has had.
-    uncalled: BTreeSet<String>,
+    /// The calls in the population of each tool that the auditor has chosen.
+    calls_of_tools: BTreeMap<&'a str, u64>,
+    /// The records of all logs, and how many of them have been tested.
+    records: u64,
+    records_done: u64,
 }
 
 impl<'a> PaperDraft<'a> {
-    /// `unsigned` counts the intents that no checkpoint covers.
-    pub(crate) fn new(
+    pub(super) fn new(
         mut paper: WorkingPaper,
-        (verification, history): (&Report, &History),
-        (survey, unsigned): (CallSurvey, u64),
+        chain: &[ChainedLog<'_>],
+        survey: CallSurvey,
         population: &'a Population,
-        tell: &'a mut dyn FnMut(RecheckEvent<'_>),
+        tell: TellEvent<'a>,
     ) -> Result<Self, RecheckError> {
-        let (servers, mut server_ids) = (history.server_names(), BTreeSet::new());
+        let servers = chain.iter().flat_map(|log| log.pass.history.server_names());
+        let (servers, mut server_ids) = (BTreeMap::from_iter(servers), BTreeSet::new());
+        let is_whole = chain.iter().all(|log| log.verification.partial.is_none());
         for wanted in &population.servers {
             let ids = servers.iter().filter(|(id, name)| *id == wanted || *name == wanted);
-            if ids.clone().next().is_none() && verification.partial.is_none() {
+            if ids.clone().next().is_none() && is_whole {
                 let known = Vec::from_iter(servers.into_values()).join(", ");
                 return Err(RecheckError::Server { name: wanted.clone(), known });
             }
             server_ids.extend(ids.map(|(id, _)| id.clone()));
         }
-        paper.basis.insert(0, ("population", population.describe()));
-        let (period, first, mut blind) = (population.period(), history.calls_known_from(), vec![]);
-        if verification.partial.is_some() {
-            blind.push((0, u64::MAX));
-            paper.gaps.push("this export has only some grants; ask for a whole one".to_owned());
-        }
-        if period.start < first {
-            blind.push((0, first));
-            paper.gaps.push(format!(
-                "the log has no calls before {}, because it was pruned or restored; test from \
-                 then on with `--since`, or use the archive",
-                rfc_3339(first)
-            ));
-        }
-        if unsigned > 0 && survey.last_time < period.end {
-            blind.push((survey.last_time, u64::MAX));
-            paper
-                .gaps
-                .push(format!("no checkpoint signs the last calls ({unsigned}); export again"));
-        }
-        let uncalled = population.tools.iter().cloned().collect();
-        Ok(Self { paper, population, tell, blind, survey, server_ids, uncalled })
+        let spans = Vec::from_iter(chain.iter().map(|log| log.pass.history.time_span()));
+        let first_time = spans.first().map_or(0, |span| span.0);
+        let last_time = spans.last().map_or(0, |span| span.1);
+        let shown =
+            spans.iter().map(|(from, to)| format!("{} to {}", rfc_3339(*from), rfc_3339(*to)));
+        let head = [
+            ("population", population.describe((first_time, last_time))),
+            ("signed records", Vec::from_iter(shown).join("; ")),
+        ];
+        paper.basis.splice(0..0, head);
+        paper.calls.total = survey.intents;
+        let blind;
+        (blind, paper.gaps) =
+            gaps(chain, population).into_iter().map(|it| (it.span, it.text)).unzip();
+        Ok(Self {
+            paper,
+            population,
+            blind,
+            last_time,
+            tell,
+            survey,
+            server_ids,
+            calls_of_tools: population.tools.iter().map(|tool| (&**tool, 0)).collect(),
+            records: chain.iter().map(|log| log.pass.records).sum(),
+            records_done: 0,
+        })
     }
 
-    /// The tool of a call that may have run, if its server and tool were chosen. The caller tests
-    /// the period, because calls outside it can matter for those inside.
-    pub(crate) fn chosen_tool<'i>(&mut self, intent: &'i CheckedIntent<'_>) -> Option<&'i str> {
-        let Population { servers, tools, .. } = self.population;
+    /// Call this once for each intent, and then give the call its class.
+    pub(crate) fn standing<'i>(&mut self, intent: &'i CheckedIntent<'_>) -> CallStanding<'i> {
+        let servers = &self.population.servers;
         let is_of_server = servers.is_empty()
             || self.server_ids.contains(&*intent.server)
             || servers.iter().any(|name| **name == *intent.server_name);
-        let is_chosen = |tool: &str| {
-            let start = tool.strip_suffix(CUT);
-            let is_it =
-                |name: &String| name == tool || start.is_some_and(|it| name.starts_with(it));
-            tools.is_empty() || tools.iter().any(is_it)
+        let tool = intent.tool.as_deref();
+        let is_chosen = is_of_server && tool.is_some_and(|tool| self.population.has_tool(tool));
+        let not_run = if !intent.is_allowed() {
+            Some("calls that the gateway denied")
+        } else if self.survey.unsent.contains(&*intent.call) {
+            Some("calls that were never sent")
+        } else {
+            let is_turned_away = self.survey.turned_away.contains(&*intent.call);
+            is_turned_away.then_some("calls that the server turned away")
         };
-        if is_of_server {
-            self.uncalled.remove(intent.tool.as_deref().unwrap_or_default());
+        let left_out = match tool {
+            _ if !self.population.period().contains(&intent.t) => Some((Excluded, OUTSIDE_PERIOD)),
+            _ if !is_of_server => Some((Excluded, "calls to other servers")),
+            None => Some((Excluded, "requests other than tool calls")),
+            Some(_) if !is_chosen => Some((Excluded, "calls of other tools")),
+            Some(_) => not_run.map(|reason| (Tested, reason)),
+        };
+        let counted = tool.filter(|_| left_out.is_none());
+        if let Some(calls) = counted.and_then(|tool| self.calls_of_tools.get_mut(tool)) {
+            *calls += 1;
         }
-        let reason = match intent.tool.as_deref() {
-            _ if !is_of_server => "calls to other servers",
-            None => "requests other than tool calls",
-            Some(tool) if !is_chosen(tool) => "calls of other tools",
-            Some(_) if !intent.is_allowed() => "calls that the gateway denied",
-            Some(_) if self.survey.unsent.contains(&*intent.call) => "calls that were never sent",
-            Some(_) if self.survey.turned_away.contains(&*intent.call) => {
-                "calls that the server turned away"
-            }
-            Some(tool) => return Some(tool),
-        };
-        let is_in_period = self.population.period().contains(&intent.t);
-        self.paper.leave_out(if is_in_period { reason } else { OUTSIDE_PERIOD });
-        None
+        CallStanding { ran: tool.filter(|_| not_run.is_none()), is_chosen, left_out }
     }
 
     /// Whether a later call continues this one, with input that the server has requested.
@@ -165,9 +216,10 @@ impl<'a> PaperDraft<'a> {
         self.survey.continued.contains(call)
     }
 
-    /// Warns at the end if one of these tools has no call, since its name may be misspelt.
-    pub(super) fn expect_tools(&mut self, tools: &[String]) {
-        self.uncalled.extend(tools.iter().cloned());
+    /// Reports progress, after each record.
+    pub(crate) fn advance(&mut self) {
+        super::progress(self.records_done, self.records, self.tell);
+        self.records_done += 1;
     }
 
     pub(crate) fn add(&mut self, finding: PaperFinding) {
@@ -175,23 +227,39 @@ impl<'a> PaperDraft<'a> {
         self.paper.add(finding);
     }
 
+    /// What no call had may be misspelt, and then nothing has tested what the auditor meant.
+    pub(crate) fn note_presence(&mut self, presence: &Presence<'_>) {
+        let Presence { name, description, calls, among } = presence;
+        let among = among.map(|among| format!(" of {among}")).unwrap_or_default();
+        let is_expected = *calls == 0 && self.population.expects_absent(name);
+        let remark = if is_expected { ", as expected" } else { "" };
+        self.paper.basis.push(("calls with", format!("{description}: {calls}{among}{remark}")));
+        if *calls == 0 && !is_expected {
+            let gap = format!("no call had {description}; correct it, or pass `--absent {name}`");
+            self.paper.gaps.push(gap);
+        }
+    }
+
+    /// Counts the calls of a tool, unless the auditor has chosen it, which counts them anyway.
+    pub(super) fn note_tool(&mut self, name: &str, calls: u64) {
+        if !self.calls_of_tools.contains_key(name) {
+            let description = format!("the tool `{name}`");
+            self.note_presence(&Presence { name, description, calls, among: None });
+        }
+    }
+
     pub(crate) fn finish(mut self) -> WorkingPaper {
-        if self.paper.totals.values().all(|total| *total == 0) {
+        if self.paper.totals.iter().all(|(kind, total)| *total == 0 || *kind == SKIPPED) {
             let gap = "nothing was tested; compare the tools' names and the period with the log's";
             self.paper.gaps.push(gap.to_owned());
         }
-        for tool in self.uncalled {
-            let text =
-                format!("no call to the chosen servers has the tool `{tool}`; check its name");
-            self.paper.basis.push(("warning", text));
+        for (tool, calls) in std::mem::take(&mut self.calls_of_tools) {
+            self.note_tool(tool, calls);
         }
         self.paper.findings.sort_by_key(|finding| finding.kind);
         self.paper
     }
 }
-
-pub(crate) const OUTSIDE_PERIOD: &str = "calls outside the period";
-pub(crate) const FURTHER_ROUNDS: &str = "further input rounds of one call";
 
 pub(crate) fn finding_call(index: u64, intent: &CheckedIntent<'_>) -> FindingCall {
     FindingCall {

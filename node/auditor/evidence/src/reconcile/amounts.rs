@@ -1,6 +1,8 @@
 //! Reads amounts as ledgers and spreadsheets print them, without rounding.
 
-const CURRENCY_SIGNS: &str = "$€£¥₹₽₩₺₪₴₫฿";
+use tollbook_report::PaperMoney;
+
+const CURRENCY_SIGNS: &str = "$€£¥￥₹₽₩₺₪₴₫฿";
 
 /// A decimal number in its only form: no zeros at either end of the digits, and no sign on zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,8 +28,13 @@ fn is_currency(text: &str) -> bool {
         && if code == text { matches!(code.len(), 0 | 3) } else { code.len() <= 2 }
 }
 
+/// The code or the sign of the currency that an amount is printed with.
+pub(super) fn currency_in(cell: &str) -> Option<String> {
+    number_of(cell).map(|(_, _, currency)| currency)
+}
+
 /// Splits off the sign and the currency.
-fn number_of(cell: &str) -> Option<(bool, &str)> {
+fn number_of(cell: &str) -> Option<(bool, &str, String)> {
     let is_part = |c: char| c.is_ascii_digit() || matches!(c, '.' | ',');
     let (before, rest) = cell.split_at(cell.find(is_part)?);
     let (number, after) = rest.split_at(rest.rfind(|c: char| c.is_ascii_digit())? + 1);
@@ -36,7 +43,7 @@ fn number_of(cell: &str) -> Option<(bool, &str)> {
     let is_negative = matches!(&*signs, "-" | "−" | "()");
     let is_number = number.chars().all(|c| is_part(c) || is_gap(c));
     (is_number && is_currency(&currency) && (is_negative || matches!(&*signs, "" | "+")))
-        .then_some((is_negative, number))
+        .then_some((is_negative, number, currency))
 }
 
 impl ExactAmount {
@@ -49,18 +56,37 @@ impl ExactAmount {
         Some(if digits.is_empty() { Self::default() } else { amount })
     }
 
-    /// Reads a JSON number or a decimal string, and divides it by ten to the power of `scale`.
-    pub(super) fn of_call(text: &str, scale: u8) -> Option<Self> {
+    /// Reads a JSON number or a decimal string.
+    pub(super) fn of_call(text: &str) -> Option<Self> {
         let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let unsigned = number.strip_prefix('-').unwrap_or(number);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let exponent = i64::from(exponent.parse::<i8>().ok()?) - i64::from(scale);
+        let exponent = i64::from(exponent.parse::<i8>().ok()?);
         Self::new(unsigned != number, whole, fraction, exponent)
+    }
+
+    /// Divides by ten to the power of `decimals`.
+    pub(super) fn shifted(self, decimals: u8) -> Self {
+        let places = if self.digits.is_empty() { 0 } else { decimals };
+        Self { exponent: self.exponent - i64::from(places), ..self }
+    }
+
+    /// In the units of [`PaperMoney`]. `None` if it is too large, or has too many decimals.
+    pub(super) fn units(&self) -> Option<i128> {
+        let power = u32::try_from(self.exponent + i64::from(PaperMoney::DECIMALS)).ok()?;
+        let digits = if self.digits.is_empty() { 0 } else { self.digits.parse::<i128>().ok()? };
+        let units = digits.checked_mul(10_i128.checked_pow(power)?)?;
+        Some(if self.is_negative { -units } else { units })
+    }
+
+    /// A text that only equal amounts have.
+    pub(super) fn normal_form(&self) -> String {
+        format!("{}{}e{}", if self.is_negative { '-' } else { '+' }, self.digits, self.exponent)
     }
 
     /// Reads a cell whose decimal mark is `mark`.
     pub(super) fn of_cell(cell: &str, mark: char) -> Option<Self> {
-        let (is_negative, number) = number_of(cell)?;
+        let (is_negative, number, _) = number_of(cell)?;
         let (whole, fraction) = number.split_once(mark).unwrap_or((number, ""));
         let groups = Vec::from_iter(whole.split(|c: char| !c.is_ascii_digit()));
         // In India, the groups before the last have two digits.

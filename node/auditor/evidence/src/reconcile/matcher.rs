@@ -1,89 +1,86 @@
-//! Matches each call with its row, and then explains the rows that are left.
+//! Pairs calls with rows, one to one: first those that are equal in their key and all compared
+//! fields, as the calls pass by, and then the rest by their keys.
 
-use std::collections::HashMap;
+mod compare;
+mod kinds;
+mod left_rows;
+
+use std::collections::{BTreeMap, HashMap};
 use std::mem::take;
+use std::rc::Rc;
 
-use tollbook_policy::json::{self, Value};
-use tollbook_policy::with_result_data;
-use tollbook_report::FindingWeight::{Exception, Note, Passed, Unchecked};
-use tollbook_report::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
+use tollbook_policy::json::{self, Json};
+use tollbook_report::ItemClass::{Excluded, Tested, Untested};
+use tollbook_report::{Accounting, FindingCall, FindingKind, ItemClass, PaperFinding};
+use tollbook_report::{PaperMoney, WorkingPaper};
 
-use super::amounts::ExactAmount;
-use super::fields::{CallValue, texts_at};
-use super::rows::{LedgerRow, LedgerRows, RowMatch, SEPARATOR};
+use self::kinds::{
+    DIFFERENCE, MATCHED, NO_CALL, NO_ROW, NOT_RUN, RAN, SECOND_CALL, SECOND_ROW, UNDETERMINED,
+    UNREADABLE,
+};
+use super::calls::{CallEnd, CallEntry, RanCall};
+use super::options::{NormalValues, ValuesDigest};
+use super::rows::{LedgerRows, RowState};
 use crate::calls::PayloadLine;
 use crate::history::ANY_SIZE;
 use crate::package::PackageError;
-use crate::recheck::UncheckedReason;
-use crate::recheck::evaluate;
-use crate::recheck::population::{FURTHER_ROUNDS, OUTSIDE_PERIOD, PaperDraft, finding_call};
+use crate::recheck::population::{
+    FURTHER_ROUNDS, OUTSIDE_PERIOD, PaperDraft, Presence, finding_call,
+};
 use crate::recheck::records::{CheckedIntent, CheckedOutcome};
+use crate::recheck::{UncheckedReason, evaluate};
 
-const fn kind(weight: FindingWeight, name: &'static str, label: &'static str) -> FindingKind {
-    FindingKind { weight, name, label }
-}
+const FAILED: &str = "calls that failed at the server";
+const FILTERED: &str = "calls that the filter excludes";
+const NO_VALUE: &str = "it has no value at `--match`; if it has failed, exclude it with `calls` in \
+    a mapping";
 
-const MATCHED: FindingKind = kind(Passed, "matched", "Rows that match their call");
-const NO_CALL: FindingKind = kind(Exception, "row_without_call", "Rows without a call");
-const NO_ROW: FindingKind = kind(Exception, "call_without_row", "Calls without a row");
-const DIFFERENCE: FindingKind = kind(Exception, "difference", "Rows that differ from their call");
-const SECOND_ROW: FindingKind = kind(Exception, "duplicate_row", "Duplicate rows");
-const SECOND_CALL: FindingKind = kind(Exception, "duplicate_call", "Duplicate calls");
-const SURPLUS: FindingKind =
-    kind(Exception, "surplus_rows", "Groups of undetermined rows that outnumber their calls");
-const RAN: FindingKind = kind(Note, "unknown_with_row", "Calls of unknown outcome with a row");
-const NOT_RUN: FindingKind =
-    kind(Note, "unknown_without_row", "Calls of unknown outcome without a row");
-const UNDETERMINED: FindingKind = kind(Unchecked, "undetermined", "Undetermined rows");
-const UNREADABLE: FindingKind = kind(Unchecked, "unreadable_call", "Calls that cannot be read");
-
-const NO_RESULT: &str = "its result is not JSON, or is unavailable: it was never received or \
-    captured, was erased, or needs `--identity` or the backup's key";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum CallEnd {
-    Succeeded,
-    Unknown,
-    Failed,
-}
-
-/// The texts at one path, or why they are unknown.
-type PathTexts = Result<Vec<String>, &'static str>;
-
-#[derive(Debug)]
-struct PendingCall {
-    call: FindingCall,
-    t: u64,
-    end: CallEnd,
-    /// One for each key and compared field.
-    values: Vec<PathTexts>,
+/// An entry whose key has rows, of which none is equal to it.
+struct UnpairedEntry {
+    entry: CallEntry,
+    /// Why the filter cannot tell whether it counts.
+    doubt: Option<String>,
 }
 
 pub(super) struct RowMatcher<'a> {
     rows: LedgerRows<'a>,
     pub(super) draft: PaperDraft<'a>,
     /// Calls that have not succeeded. They get only the rows that no successful call has.
-    pending: HashMap<String, PendingCall>,
-    /// The times of the calls whose key is unknown.
+    pending: HashMap<String, RanCall>,
+    /// The successful calls before the period, so that a second payment in it is a duplicate.
+    earlier: HashMap<ValuesDigest, u64>,
+    unpaired: BTreeMap<ValuesDigest, Vec<UnpairedEntry>>,
+    /// For the keys of rows: a call that does not explain such a row, and why not.
+    failed: HashMap<ValuesDigest, (Rc<FindingCall>, &'static str)>,
+    /// The times of the entries whose key is unknown.
     unreadable: Vec<u64>,
-    last_time: u64,
-}
-
-fn texts_of(root: Value<'_>, path: &[tollbook_policy::PathPart]) -> PathTexts {
-    let mut texts = Vec::new();
-    texts_at(Some(root), path, &mut texts).then_some(texts).ok_or("its policy omits this argument")
+    /// For each field, the calls that had it, and those in which it could be read.
+    presence: Vec<(u64, u64)>,
 }
 
 impl<'a> RowMatcher<'a> {
-    pub(super) fn new(rows: LedgerRows<'a>, mut draft: PaperDraft<'a>, last_time: u64) -> Self {
+    pub(super) fn new(rows: LedgerRows<'a>, mut draft: PaperDraft<'a>) -> Self {
         let kinds = [MATCHED, NO_CALL, NO_ROW, DIFFERENCE, SECOND_ROW, SECOND_CALL, UNDETERMINED];
         draft.paper.totals.extend(kinds.map(|kind| (kind, 0)));
-        if rows.skipped > 0 {
-            draft.paper.left_out.insert("rows with totals or a repeated header", rows.skipped);
-        }
-        let count = rows.rows.len() + rows.repeats.len() + rows.lines_without_key.len();
+        draft.paper.rows.insert(Accounting::default()).total = rows.rows.len() as u64;
+        let is_payment = |state| !matches!(state, RowState::Skipped(_));
+        let count = rows.rows.iter().filter(|row| is_payment(row.state)).count();
         draft.paper.basis.insert(1, ("rows", count.to_string()));
-        Self { rows, draft, pending: HashMap::new(), unreadable: Vec::new(), last_time }
+        if !rows.options.reads_results() {
+            let text = "results were not read, so success means only MCP's status; a failure \
+                        that a server reports as ordinary text counts as a success";
+            draft.paper.basis.push(("not verified", text.to_owned()));
+        }
+        Self {
+            presence: vec![(0, 0); rows.options.fields().count()],
+            rows,
+            draft,
+            pending: HashMap::new(),
+            earlier: HashMap::new(),
+            unpaired: BTreeMap::new(),
+            failed: HashMap::new(),
+            unreadable: Vec::new(),
+        }
     }
 
     pub(super) fn intent(
@@ -92,254 +89,255 @@ impl<'a> RowMatcher<'a> {
         intent: &CheckedIntent<'_>,
         payload: impl FnOnce() -> Result<Option<PayloadLine>, PackageError>,
     ) -> Result<(), PackageError> {
-        if self.draft.chosen_tool(intent).is_none() {
-            return Ok(());
-        }
-        if self.draft.is_continued(&intent.call) {
-            self.draft.paper.leave_out(FURTHER_ROUNDS);
+        let standing = self.draft.standing(intent);
+        if standing.ran.is_none() || !standing.is_chosen || self.draft.is_continued(&intent.call) {
+            let (class, reason) = standing.left_out.unwrap_or((Tested, FURTHER_ROUNDS));
+            self.draft.paper.calls.leave_out(class, reason);
             return Ok(());
         }
         let arguments = evaluate::arguments(intent, payload()?)
             .and_then(|text| json::parse(text, &ANY_SIZE).map_err(|_| UncheckedReason::Unreadable));
-        let call = finding_call(index, intent);
-        let values = self.rows.options.pairs().map(|pair| match (&pair.source, &arguments) {
-            (CallValue::Arguments(path), Ok(json)) => texts_of(json.root(), path),
-            (CallValue::Arguments(_), Err(reason)) => Err(reason.explanation()),
-            (CallValue::Result(_), _) => Err(NO_RESULT),
-            (CallValue::Call, _) => Ok(Vec::from([call.id.clone()])),
-            (CallValue::User, _) => Ok(Vec::from([call.user.clone()])),
-        });
-        let pending =
-            PendingCall { values: values.collect(), call, t: intent.t, end: CallEnd::Unknown };
-        self.pending.insert((*intent.call).to_owned(), pending);
+        let arguments = arguments.as_ref().map(Json::root).map_err(|why| why.explanation());
+        let call =
+            RanCall::new(self.rows.options, (finding_call(index, intent), intent.t), arguments);
+        self.pending.insert((*intent.call).to_owned(), call);
         Ok(())
     }
 
     /// A call can have several outcomes, of which the last counts.
-    pub(super) fn outcome(&mut self, outcome: &CheckedOutcome<'_>, result: Option<String>) {
-        let Some(call) = self.pending.get_mut(&*outcome.call) else { return };
-        if outcome.has_failed() {
-            call.end = CallEnd::Failed;
-        } else if outcome.has_succeeded() {
+    pub(super) fn outcome(&mut self, outcome: &CheckedOutcome<'_>, result: Option<&str>) {
+        if outcome.has_succeeded() {
+            let Some(mut call) = self.pending.remove(&*outcome.call) else { return };
             call.end = CallEnd::Succeeded;
-            with_result_data(result.unwrap_or_default().as_bytes(), |data| {
-                for (pair, texts) in self.rows.options.pairs().zip(&mut call.values) {
-                    if let CallValue::Result(path) = &pair.source {
-                        *texts = texts_of(data, path);
-                    }
-                }
-            });
-            if let Some(call) = self.pending.remove(&*outcome.call) {
-                self.settle(&call);
+            if let Some(result) = result {
+                call.read_result(self.rows.options, result);
             }
+            self.settle(&call);
+        } else if let Some(call) = self.pending.get_mut(&*outcome.call)
+            && outcome.has_failed()
+        {
+            call.end = CallEnd::Failed;
         }
     }
 
-    /// A call stands for one row, or for one row for each element of its lists.
-    fn settle(&mut self, call: &PendingCall) {
+    /// Gives a call its class: the least tested one of its entries.
+    fn settle(&mut self, call: &RanCall) {
+        let entries = call.entries(self.rows.options);
+        if !self.draft.population.period().contains(&call.t) {
+            entries.iter().for_each(|entry| self.settle_outside(entry));
+            return self.draft.paper.calls.leave_out(Excluded, OUTSIDE_PERIOD);
+        }
+        for ((with, readable), has_value) in self.presence.iter_mut().zip(call.presence()) {
+            *with += u64::from(has_value == Some(true));
+            *readable += u64::from(has_value.is_some());
+        }
+        let classes = Vec::from_iter(entries.into_iter().map(|entry| self.settle_entry(entry)));
+        let calls = &mut self.draft.paper.calls;
+        if call.end == CallEnd::Failed {
+            calls.leave_out(Tested, FAILED);
+        } else if classes.contains(&Untested) {
+            calls.add(Untested);
+        } else if classes.contains(&Excluded) && !classes.contains(&Tested) {
+            calls.leave_out(Excluded, FILTERED);
+        } else {
+            calls.add(Tested);
+        }
+    }
+
+    /// A call outside the period explains only a row that is equal to it, and of its time.
+    fn settle_outside(&mut self, entry: &CallEntry) {
         let options = self.rows.options;
-        let is_in_period = self.draft.population.period().contains(&call.t);
-        let pairs = || options.pairs().zip(&call.values);
-        let lists = pairs().filter(|(pair, _)| pair.is_list());
-        let count = lists.map(|(_, texts)| texts.as_ref().map_or(1, Vec::len)).max().unwrap_or(1);
-        for at in 0..count {
-            let values = pairs().map(|(pair, texts)| {
-                let text =
-                    texts.as_ref().map_err(|why| *why)?.get(if pair.is_list() { at } else { 0 });
-                Ok(text.map_or("", String::as_str))
-            });
-            let values: Vec<Result<&str, &str>> = values.collect();
-            let (key, compared) = values.split_at(options.keys.len());
-            let key = key.iter().copied().collect::<Result<Vec<_>, _>>();
-            let key =
-                key.and_then(|key| options.key_of(&key).ok_or("it has no value at `--match`"));
-            match key {
-                Ok(key) if is_in_period => self.match_row(call, &key, compared),
-                Ok(key) => {
-                    let row = self.row(&key).filter(|row| row.matched == RowMatch::None);
-                    if let Some(row) = row.filter(|_| call.end != CallEnd::Failed) {
-                        row.matched = RowMatch::OutsidePeriod;
-                    }
-                }
-                Err(_) if !is_in_period => {}
-                Err(_) if call.end == CallEnd::Failed => self.draft.paper.leave_out(FAILED),
-                Err(why) => {
-                    self.unreadable.push(call.t);
-                    self.add(UNREADABLE, (Some(call), None), "", why);
-                }
-            }
+        let counts = entry.end != CallEnd::Failed && entry.is_chosen(options) == Ok(true);
+        let Some(all) = entry.normal(options).all.filter(|_| counts) else { return };
+        if entry.end == CallEnd::Succeeded && entry.t < self.draft.population.period().start {
+            self.earlier.entry(all).or_insert(entry.call.record);
         }
-        if !is_in_period {
-            self.draft.paper.leave_out(OUTSIDE_PERIOD);
+        if let Some(&at) = self.rows.by_values.get(&all)
+            && self
+                .rows
+                .row(at)
+                .is_some_and(|it| it.state == RowState::Free && it.may_be_of(entry.t))
+        {
+            self.rows.set_state(at, RowState::OfOutsideCall(entry.call.record));
         }
     }
 
-    fn row(&mut self, key: &str) -> Option<&mut LedgerRow> {
-        self.rows.rows.get_mut(*self.rows.places.get(key)?)
-    }
-
-    fn match_row(&mut self, call: &PendingCall, key: &str, values: &[Result<&str, &str>]) {
-        let row = self.row(key).map(|row| (row.line, row.matched));
-        let about = (Some(call), row.map(|(line, _)| line));
-        let (kind, detail) = match (call.end, row.map(|(_, matched)| matched)) {
-            (CallEnd::Succeeded, None) => (NO_ROW, "the file has no row with its key".to_owned()),
-            (CallEnd::Succeeded, Some(RowMatch::Call(first))) => {
-                (SECOND_CALL, format!("the call of record {first} has the same key"))
+    fn settle_entry(&mut self, entry: CallEntry) -> ItemClass {
+        let normal = entry.normal(self.rows.options);
+        let is_chosen = entry.is_chosen(self.rows.options);
+        if entry.end == CallEnd::Failed || is_chosen == Ok(false) {
+            let why = match entry.end {
+                CallEnd::Failed => "the server reported that the call failed",
+                CallEnd::Succeeded | CallEnd::Unknown => "the filter excludes its only call",
+            };
+            if let Ok(Some(key)) = normal.key
+                && self.rows.with_key(&key).next().is_some()
+            {
+                self.failed.insert(key, (entry.call, why));
             }
-            (CallEnd::Unknown, None) => (NOT_RUN, "the file has no row with its key".to_owned()),
-            (CallEnd::Unknown, Some(RowMatch::Call(other))) => {
-                (NOT_RUN, format!("the row with its key belongs to the call of record {other}"))
-            }
-            (CallEnd::Failed, None | Some(RowMatch::Call(_) | RowMatch::OutsidePeriod)) => {
-                return self.draft.paper.leave_out(FAILED);
-            }
-            (end, Some(_)) => {
-                if let Some(row) = self.row(key) {
-                    row.matched = RowMatch::Call(call.call.record);
-                }
-                match (end, self.compare(key, call.t, values)) {
-                    (CallEnd::Failed, _) => {
-                        (DIFFERENCE, "the server reported that the call failed".to_owned())
-                    }
-                    (_, Some(found)) if end == CallEnd::Succeeded || found.0 == DIFFERENCE => found,
-                    (CallEnd::Unknown, _) => (RAN, "the row shows that it ran".to_owned()),
-                    (CallEnd::Succeeded, _) => {
-                        self.draft.paper.count(MATCHED);
-                        return;
-                    }
-                }
+            return Excluded;
+        }
+        let key = match normal.key.and_then(|key| key.ok_or(NO_VALUE)) {
+            Ok(key) => key,
+            Err(why) => {
+                self.unreadable.push(entry.t);
+                self.add(UNREADABLE, Some(&entry), None, why);
+                return Untested;
             }
         };
-        self.add(kind, about, key, &detail);
+        let doubt = is_chosen.err();
+        let class = if doubt.is_none() && normal.all.is_some() { Tested } else { Untested };
+        self.find_row(UnpairedEntry { entry, doubt }, key, normal);
+        class
     }
 
-    /// `None` if all compared fields are equal.
-    fn compare(
-        &self,
-        key: &str,
-        t: u64,
-        values: &[Result<&str, &str>],
-    ) -> Option<(FindingKind, String)> {
-        let LedgerRows { options, rows, places, marks, .. } = &self.rows;
-        let row = rows.get(*places.get(key)?)?;
-        let cells = row.cells().zip(marks);
-        let (mut differences, mut doubts) = (Vec::new(), Vec::new());
-        if t < row.span.0 || row.span.1 < t {
-            differences.push("their times differ by more than `--within-minutes`".to_owned());
-        }
-        for ((pair, value), (cell, mark)) in options.compared.iter().zip(values).zip(cells) {
-            let (column, path) = (&pair.column, &pair.path);
-            let value = value.inspect_err(|why| doubts.push(format!("`{path}` is unknown: {why}")));
-            let Ok(value) = value else { continue };
-            let called = ExactAmount::of_call(value, pair.scale);
-            let is_equal = match (called, ExactAmount::of_cell(cell, *mark)) {
-                (Some(called), Some(mut booked)) => {
-                    booked.is_negative =
-                        if options.ignores_sign { called.is_negative } else { booked.is_negative };
-                    called == booked
+    fn find_row(&mut self, call: UnpairedEntry, key: ValuesDigest, normal: NormalValues) {
+        let equal = normal.all.and_then(|all| self.rows.by_values.get(&all).copied());
+        let state = equal.and_then(|at| self.rows.row(at)).map(|row| row.state);
+        let earlier = normal.all.and_then(|all| self.earlier.get(&all).copied());
+        let taken_by = match state {
+            Some(RowState::Paired(record, _)) => Some(record),
+            _ => earlier,
+        };
+        match (equal, taken_by) {
+            // An earlier call does not explain a free row, which may be this call's own.
+            (Some(at), _)
+                if state == Some(RowState::Free) && call.entry.end != CallEnd::Succeeded =>
+            {
+                self.pair(&call, at);
+            }
+            (_, Some(record)) => {
+                let detail = format!("the call of record {record} has the same key and values");
+                if let Some(at) = equal.filter(|_| state == Some(RowState::Free)) {
+                    self.rows.set_state(at, RowState::Paired(call.entry.call.record, Tested));
                 }
-                (Some(_), None) if cell != value && cell.contains(char::is_numeric) => {
-                    doubts.push(format!("`{column}` is `{cell}`, which is no plain amount"));
-                    continue;
-                }
-                (Some(_) | None, _) => cell == value,
-            };
-            if !is_equal {
-                let value = match pair.scale {
-                    _ if value.is_empty() => "absent or empty".to_owned(),
-                    0 => format!("`{value}`"),
-                    zeros => format!("`{value}` divided by 1{}", "0".repeat(zeros.into())),
+                self.without_row(&call, (SECOND_CALL, equal), &detail);
+            }
+            (Some(at), None) => self.pair(&call, at),
+            (None, None) if self.rows.with_key(&key).next().is_some() => {
+                self.unpaired.entry(key).or_default().push(call);
+            }
+            (None, None) => {
+                let detail = match self.rows.filtered_lines.get(&key) {
+                    Some(line) => format!("the filter excludes its row on line {line}"),
+                    None => "the file has no row with its key".to_owned(),
                 };
-                differences.push(format!("`{column}` is `{cell}`, and `{path}` is {value}"));
+                self.without_row(&call, (NO_ROW, None), &detail);
             }
         }
-        let found = [(DIFFERENCE, differences), (UNDETERMINED, doubts)];
-        let (kind, texts) = found.into_iter().find(|(_, texts)| !texts.is_empty())?;
-        Some((kind, texts.join("; ")))
+    }
+
+    /// Reports an entry that has no row of its own. `kind` is the finding if it is known to count.
+    fn without_row(
+        &mut self,
+        UnpairedEntry { entry, doubt }: &UnpairedEntry,
+        (kind, row): (FindingKind, Option<u32>),
+        detail: &str,
+    ) {
+        match (doubt, entry.end) {
+            (Some(doubt), _) => self.add(UNREADABLE, Some(entry), None, doubt),
+            (None, CallEnd::Unknown) => self.add(NOT_RUN, Some(entry), row, detail),
+            (None, CallEnd::Succeeded | CallEnd::Failed) => {
+                self.add(kind, Some(entry), row, detail);
+            }
+        }
+    }
+
+    fn pair(&mut self, UnpairedEntry { entry, doubt }: &UnpairedEntry, at: u32) {
+        let Some(row) = self.rows.row(at) else { return };
+        let compared = compare::compare(&self.rows, row, entry);
+        let doubt = doubt.clone().or_else(|| row.doubt.as_deref().map(String::from));
+        let (kind, detail) = match (doubt, compared) {
+            (Some(doubt), _) => (UNDETERMINED, doubt),
+            (None, Some(found)) => found,
+            (None, None) if entry.end == CallEnd::Unknown => {
+                (RAN, "the row shows that it ran".to_owned())
+            }
+            (None, None) => (MATCHED, String::new()),
+        };
+        if kind == MATCHED {
+            self.draft.paper.count(MATCHED, self.rows.money(row).as_ref());
+        } else {
+            self.add(kind, Some(entry), Some(at), &detail);
+        }
+        let class = if kind == UNDETERMINED { Untested } else { Tested };
+        self.rows.set_state(at, RowState::Paired(entry.call.record, class));
+    }
+
+    fn money(&self, entry: &CallEntry) -> Option<PaperMoney> {
+        let (options, at) = (self.rows.options, self.rows.amount_at?);
+        let value = |at| entry.values().nth(at)?.ok();
+        let units = options.amount(options.pairs().nth(at)?, value(at)?).ok()?.units()?;
+        // Without a mapping, the currency can be a compared field.
+        let compared = self.rows.currency_at.filter(|at| *at < options.pairs().count());
+        let compared = compared.and_then(value).map(|it| options.currency.code_of(Some(it.text)));
+        Some(PaperMoney { units, currency: compared.unwrap_or_else(|| entry.currency.clone()) })
     }
 
     fn add(
         &mut self,
         kind: FindingKind,
-        (call, line): (Option<&PendingCall>, Option<u32>),
-        key: &str,
+        entry: Option<&CallEntry>,
+        row: Option<u32>,
         detail: &str,
     ) {
-        self.draft.add(PaperFinding {
+        let (options, row) = (self.rows.options, row.and_then(|at| self.rows.row(at)));
+        let key = match (row, entry) {
+            (Some(row), _) => options.shown_key(self.rows.values(row, "")),
+            (None, Some(entry)) => options.shown_key(entry.values().map_while(Result::ok)),
+            (None, None) => String::new(),
+        };
+        let amount = row.and_then(|row| self.rows.money(row));
+        let finding = PaperFinding {
             kind,
-            call: call.map(|it| it.call.clone()),
-            line: line.map(u64::from),
-            key: key.replace(SEPARATOR, " | "),
+            call: entry.map(|entry| FindingCall::clone(&entry.call)),
+            line: row.map(|row| row.line.into()),
+            key,
             detail: detail.to_owned(),
-        });
+            amount: amount.or_else(|| self.money(entry?)),
+        };
+        self.draft.add(finding);
+    }
+
+    /// Pairs the entries that equal no row with the free rows of their keys, both in their order.
+    fn pair_by_keys(&mut self) {
+        let period = self.draft.population.period();
+        let mut groups = Vec::from_iter(take(&mut self.unpaired));
+        groups.sort_by_key(|(_, entries)| entries.first().map(|it| it.entry.call.record));
+        for (key, entries) in groups {
+            let rows = self.rows.with_key(&key).filter_map(|at| Some((at, self.rows.row(at)?)));
+            let mut free = Vec::from_iter(rows.filter(|(_, row)| row.state == RowState::Free));
+            free.sort_by_key(|(at, row)| {
+                (row.span.1 < period.start || row.span.0 >= period.end, *at)
+            });
+            let mut free = Vec::from_iter(free.into_iter().map(|(at, _)| at)).into_iter();
+            for call in entries {
+                match free.next() {
+                    Some(at) => self.pair(&call, at),
+                    None => {
+                        let detail = "each row with its key belongs to another call";
+                        self.without_row(&call, (NO_ROW, None), detail);
+                    }
+                }
+            }
+        }
     }
 
     pub(super) fn finish(mut self) -> WorkingPaper {
         let mut pending = Vec::from_iter(take(&mut self.pending).into_values());
-        pending.sort_by_key(|it| (it.end, it.call.record));
+        pending.sort_by_key(|call| (call.end, call.shown.record));
         for call in pending {
             self.settle(&call);
         }
-        for (key, line) in take(&mut self.rows.repeats) {
-            let first = self.row(&key).map_or(0, |row| row.line);
-            self.add(
-                SECOND_ROW,
-                (None, Some(line)),
-                &key,
-                &format!("line {first} has the same key"),
-            );
+        self.pair_by_keys();
+        self.account_for_rows();
+        let counts =
+            self.rows.options.fields().map(|field| &*field.path).zip(take(&mut self.presence));
+        // Without a readable call, the paper already says why a path is untested.
+        for (name, (calls, among)) in BTreeMap::from_iter(counts.filter(|(_, it)| it.1 > 0)) {
+            let description = format!("`{name}`");
+            self.draft.note_presence(&Presence { name, description, calls, among: Some(among) });
         }
-        for line in take(&mut self.rows.lines_without_key) {
-            self.add(UNDETERMINED, (None, Some(line)), "", "the row has no key");
-        }
-        self.explain_rows();
         self.draft.finish()
     }
-
-    fn explain_rows(&mut self) {
-        let rows = take(&mut self.rows.rows);
-        let left = take(&mut self.rows.places).into_iter().filter_map(|(key, at)| {
-            Some((rows.get(at).filter(|row| !matches!(row.matched, RowMatch::Call(_)))?, key))
-        });
-        let mut left = Vec::from_iter(left);
-        left.sort_by_key(|(row, _)| row.line);
-        self.unreadable.sort_unstable();
-        let (period, mut of_unreadable) = (self.draft.population.period(), 0);
-        for (row, key) in left {
-            let (first, last) = row.span;
-            let next = self.unreadable.partition_point(|t| *t < first);
-            let is_timed = last < u64::MAX;
-            let (kind, detail) = if row.matched == RowMatch::OutsidePeriod
-                || last < period.start
-                || first >= period.end
-            {
-                self.draft.paper.leave_out("rows outside the period");
-                continue;
-            } else if self.draft.blind.iter().any(|(from, to)| first <= *to && *from <= last) {
-                (UNDETERMINED, "its call may be one that this log does not have")
-            } else if is_timed && (first < period.start || last >= period.end) {
-                (UNDETERMINED, "its call may be just outside the period; test a longer one")
-            } else if is_timed && first > self.last_time {
-                (UNDETERMINED, "it is newer than the log; export again")
-            } else if self.unreadable.get(next).is_some_and(|t| *t <= last) {
-                of_unreadable += 1;
-                (UNDETERMINED, if is_timed { NEAR_UNREADABLE } else { ANY_UNREADABLE })
-            } else {
-                (NO_CALL, "no call through the gateway has its key")
-            };
-            self.add(kind, (None, Some(row.line)), &key, detail);
-        }
-        let calls = self.unreadable.len();
-        if of_unreadable > calls && !self.rows.options.pairs().any(super::ColumnPair::is_list) {
-            let detail = format!(
-                "unreadable calls explain at most {calls} of {of_unreadable} undetermined rows, so \
-                 the others have no call"
-            );
-            self.add(SURPLUS, (None, None), "", &detail);
-        }
-    }
 }
-
-const FAILED: &str = "calls that failed at the server";
-const NEAR_UNREADABLE: &str = "an unreadable call of that time could match it";
-const ANY_UNREADABLE: &str = "an unreadable call could match it; narrow that down with `--time`";

@@ -2,100 +2,63 @@
 
 use std::collections::HashMap;
 
-use super::amounts::{ExactAmount, decimal_mark};
-use super::fields::{CallValue, ColumnPair};
-use super::{sheet, times};
+use tollbook_report::{ItemClass, PaperMoney};
 
-/// Joins the cells of a key, and the compared cells of a row.
-pub(super) const SEPARATOR: &str = "\u{1f}";
+use super::amounts::{ExactAmount, currency_in, decimal_mark};
+use super::currencies::is_code;
+use super::filter::all_hold;
+use super::options::{FoundValue, ReconcileOptions, ValuesDigest};
+use super::sheet::{self, RowShape, SheetRow};
+use super::skipped::SkipReason;
+use super::times;
 
-/// How rows are read and matched.
-#[derive(Clone, Debug, Default)]
-pub struct ReconcileOptions {
-    pub keys: Vec<ColumnPair>,
-    pub compared: Vec<ColumnPair>,
-    /// The column with each row's time.
-    pub time: Option<String>,
-    pub time_format: Option<String>,
-    /// How far a row's time can be from its call's.
-    pub within_us: u64,
-    pub decimal_mark: Option<char>,
-    pub ignores_sign: bool,
-    pub has_exact_keys: bool,
-}
+/// Joins the cells of a row.
+const SEPARATOR: char = '\u{1f}';
+const ANY_TIME: (u64, u64) = (0, u64::MAX);
 
-impl ReconcileOptions {
-    /// The keys, then the compared fields.
-    pub(super) fn pairs(&self) -> impl Iterator<Item = &ColumnPair> {
-        self.keys.iter().chain(&self.compared)
-    }
-
-    pub(super) fn reads_results(&self) -> bool {
-        self.pairs().any(|pair| matches!(pair.source, CallValue::Result(_)))
-    }
-
-    /// Spreadsheets drop the leading zeros of a number, and ledgers add them. `None` if all parts
-    /// are empty.
-    pub(super) fn key_of(&self, parts: &[&str]) -> Option<String> {
-        let normal = parts.iter().map(|part| {
-            let whole = part.strip_suffix(".0").unwrap_or(part);
-            let is_number = !whole.is_empty() && whole.bytes().all(|byte| byte.is_ascii_digit());
-            match whole.trim_start_matches('0') {
-                _ if self.has_exact_keys || !is_number => *part,
-                "" => "0",
-                digits => digits,
-            }
-        });
-        parts.iter().any(|part| !part.is_empty()).then(|| Vec::from_iter(normal).join(SEPARATOR))
-    }
-
-    /// Rejects a cell that would be misread.
-    fn check(&self, cells: &[&str]) -> Result<(), String> {
-        if cells.iter().any(|cell| cell.contains(char::REPLACEMENT_CHARACTER)) {
-            return Err("it is not UTF-8; give its `--encoding`, such as `windows-1252`".to_owned());
-        }
-        let is_formatted = |cell: &&&str| {
-            let number = cell.split_once("E+").or_else(|| cell.split_once("e+"));
-            let key = self.key_of(&[cell]).unwrap_or_default();
-            !key.bytes().all(|byte| byte.is_ascii_digit())
-                && cell.starts_with(|c: char| c.is_ascii_digit())
-                && cell.ends_with(|c: char| c.is_ascii_digit())
-                && ['.', ','].iter().any(|mark| {
-                    ExactAmount::of_cell(number.map_or(cell, |it| it.0), *mark).is_some()
-                })
-        };
-        match cells.iter().take(self.keys.len()).find(is_formatted) {
-            Some(cell) if !self.has_exact_keys => Err(format!(
-                "the key `{cell}` looks like a formatted number; export its column as text, or \
-                 pass `--exact-keys` if calls spell it in the same way"
-            )),
-            Some(_) | None => Ok(()),
-        }
-    }
-}
-
-/// What became of a row.
+/// What has become of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RowMatch {
-    None,
-    /// The index of its call's intent.
-    Call(u64),
-    OutsidePeriod,
+pub(super) enum RowState {
+    /// No call has taken it.
+    Free,
+    /// The finding about its call covers it. Has the index of that call's intent.
+    Paired(u64, ItemClass),
+    /// It equals a call outside the period, whose intent has this index.
+    OfOutsideCall(u64),
+    /// The row on this line is equal in its key and all compared fields.
+    Repeat(u32),
+    /// It cannot be matched, for the reason in `doubt`.
+    Unreadable,
+    Skipped(SkipReason),
+    Filtered,
 }
 
 #[derive(Debug)]
 pub(super) struct LedgerRow {
     pub(super) line: u32,
-    /// The compared cells.
+    /// One for each of [`ReconcileOptions::columns`].
     cells: Box<str>,
+    pub(super) shape: RowShape,
     /// The earliest and the latest time of its call.
     pub(super) span: (u64, u64),
-    pub(super) matched: RowMatch,
+    pub(super) state: RowState,
+    /// Why it is untested, whatever its call says.
+    pub(super) doubt: Option<Box<str>>,
+    /// The index of the previous row with its key.
+    earlier_with_key: Option<u32>,
 }
 
 impl LedgerRow {
-    pub(super) fn cells(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn cells(&self) -> impl DoubleEndedIterator<Item = &str> {
         self.cells.split(SEPARATOR)
+    }
+
+    pub(super) fn is_timed(&self) -> bool {
+        self.span != ANY_TIME
+    }
+
+    pub(super) fn may_be_of(&self, t: u64) -> bool {
+        (self.span.0..=self.span.1).contains(&t)
     }
 }
 
@@ -103,78 +66,271 @@ impl LedgerRow {
 #[derive(Debug)]
 pub struct LedgerRows<'o> {
     pub(super) options: &'o ReconcileOptions,
-    /// The first row with each key, in the order of the file.
+    /// In the order of the file.
     pub(super) rows: Vec<LedgerRow>,
-    pub(super) places: HashMap<Box<str>, usize>,
-    /// The key and the line of each further row.
-    pub(super) repeats: Vec<(String, u32)>,
-    pub(super) lines_without_key: Vec<u32>,
-    /// The decimal mark of each compared column.
-    pub(super) marks: Vec<char>,
-    pub(super) skipped: u64,
+    /// The first row with each key and compared values.
+    pub(super) by_values: HashMap<ValuesDigest, u32>,
+    /// The last row with each key.
+    by_key: HashMap<ValuesDigest, u32>,
+    /// The line of a row with each key that the filter excludes.
+    pub(super) filtered_lines: HashMap<ValuesDigest, u32>,
+    /// The decimal mark of each column.
+    marks: Vec<char>,
+    /// For each pair, whether its column has amounts.
+    pub(super) is_amount: Vec<bool>,
+    /// The pair whose amounts the paper adds up.
+    pub(super) amount_at: Option<usize>,
+    /// The column with each row's currency.
+    pub(super) currency_at: Option<usize>,
 }
 
 impl<'o> LedgerRows<'o> {
     /// Reads a decoded file, or says what is wrong with it and which flag settles that.
     pub fn read(text: String, options: &'o ReconcileOptions) -> Result<Self, String> {
+        let mut rows = Vec::new();
+        let mut add = |SheetRow { line, cells, shape }: SheetRow<'_>| {
+            let cells = cells.iter().map(|cell| cell.replace(SEPARATOR, " "));
+            let cells = Vec::from_iter(cells).join(SEPARATOR.encode_utf8(&mut [0])).into();
+            let (span, state) = (ANY_TIME, RowState::Free);
+            rows.push(LedgerRow {
+                line,
+                cells,
+                shape,
+                span,
+                state,
+                doubt: None,
+                earlier_with_key: None,
+            });
+        };
+        let has_json_fraction = sheet::read(text, &Vec::from_iter(options.columns()), &mut add)?;
         let mut all = Self {
             options,
-            rows: Vec::new(),
-            places: HashMap::new(),
-            repeats: Vec::new(),
-            lines_without_key: Vec::new(),
+            rows,
+            by_values: HashMap::new(),
+            by_key: HashMap::new(),
+            filtered_lines: HashMap::new(),
             marks: Vec::new(),
-            skipped: 0,
+            is_amount: Vec::new(),
+            amount_at: None,
+            currency_at: None,
         };
-        let columns = options.pairs().map(|pair| &*pair.column).chain(options.time.as_deref());
-        let facts = sheet::read(text, &Vec::from_iter(columns), &mut |line, cells| {
-            all.add(line, cells).map_err(|why| format!("line {line}: {why}"))
-        })?;
-        all.skipped = facts.skipped;
-        let given = options.decimal_mark.or_else(|| facts.has_json_fraction.then_some('.'));
-        for (at, pair) in options.compared.iter().enumerate() {
-            let cells = all.rows.iter().filter_map(|row| Some((row.line, row.cells().nth(at)?)));
-            let mark = given.map_or_else(|| decimal_mark(cells), Ok).map_err(|(line, cell)| {
-                format!(
-                    "line {line}: the column `{}` does not show which decimal mark `{cell}` has; \
-                     pass `--decimal point` or `--decimal comma`",
-                    pair.column
-                )
-            })?;
-            all.marks.push(mark);
+        all.find_marks(options.decimal_mark.or_else(|| has_json_fraction.then_some('.')))?;
+        all.find_money();
+        for (at, skipped) in (0..).zip(all.skipped()) {
+            all.classify(at, skipped)?;
         }
         Ok(all)
     }
 
-    fn add(&mut self, line: u32, cells: &[&str]) -> Result<(), String> {
+    pub(super) fn row(&self, at: u32) -> Option<&LedgerRow> {
+        self.rows.get(at as usize)
+    }
+
+    pub(super) fn set_state(&mut self, at: u32, state: RowState) {
+        self.rows.get_mut(at as usize).into_iter().for_each(|row| row.state = state);
+    }
+
+    /// The rows with this key, from the last to the first.
+    pub(super) fn with_key(&self, key: &ValuesDigest) -> impl Iterator<Item = u32> {
+        std::iter::successors(self.by_key.get(key).copied(), |at| self.row(*at)?.earlier_with_key)
+    }
+
+    /// The lines and cells of one column that are not empty, without titles and with its pattern.
+    fn column(&self, at: usize) -> impl Iterator<Item = (u32, &str)> {
+        let reading = self.options.pairs().nth(at).map(|pair| &pair.of_cell);
+        let rows = self.rows.iter().filter(|row| matches!(row.shape, RowShape::Usual));
+        rows.filter_map(move |row| {
+            let cell = row.cells().nth(at)?;
+            let cell = reading.map_or(Some(cell), |reading| reading.extract(cell))?;
+            (!cell.is_empty()).then_some((row.line, cell))
+        })
+    }
+
+    fn find_marks(&mut self, given: Option<char>) -> Result<(), String> {
         let options = self.options;
-        options.check(cells)?;
-        let (key, rest) = cells.split_at(options.keys.len());
-        let (compared, time) = rest.split_at(options.compared.len());
-        let Some(key) = options.key_of(key) else {
-            self.lines_without_key.push(line);
-            return Ok(());
-        };
-        if self.places.contains_key(&*key) {
-            self.repeats.push((key, line));
-            return Ok(());
-        }
-        let (first, last) = match time.first().filter(|cell| !cell.is_empty()) {
-            None => (0, u64::MAX),
-            Some(cell) => {
-                times::span_of(cell, options.time_format.as_deref()).ok_or_else(|| {
+        let of_keys = options.keys.iter().map(|pair| pair.is_amount());
+        let of_compared = options.compared.iter().map(|it| it.is_amount() || it.kind.is_none());
+        let of_filter = options.row_filter.iter().map(|condition| condition.is_numeric());
+        let may_have_amounts = of_keys.chain(of_compared).chain(of_filter);
+        for (at, (column, needs_mark)) in options.columns().zip(may_have_amounts).enumerate() {
+            let mark = match given {
+                None if needs_mark => decimal_mark(self.column(at)).map_err(|(line, cell)| {
                     format!(
-                        "`{cell}` is not a time of a known format; pass `--time-format`, such as \
-                     `%m/%d/%Y %H:%M` or `%d/%m/%Y`"
+                        "line {line}: the column `{column}` does not show which decimal mark \
+                         `{cell}` has; pass `--decimal point` or `--decimal comma`"
                     )
-                })?
+                })?,
+                _ => given.unwrap_or('.'),
+            };
+            self.marks.push(mark);
+        }
+        Ok(())
+    }
+
+    /// Unless the auditor has said which columns have amounts and currencies, their cells do.
+    fn find_money(&mut self) {
+        let (options, key_count) = (self.options, self.options.keys.len());
+        let is_mostly = |at: usize, test: &dyn Fn(&str) -> bool| {
+            let sample = Vec::from_iter(self.column(at).take(SAMPLE_ROWS));
+            2 * sample.iter().filter(|(_, cell)| test(cell)).count() > sample.len()
+        };
+        let pairs = || options.pairs().zip(&self.marks).enumerate();
+        let is_amount = pairs().map(|(at, (pair, mark))| {
+            let reads = |cell: &str| ExactAmount::of_cell(cell, *mark).is_some();
+            pair.is_amount() || (at >= key_count && pair.kind.is_none() && is_mostly(at, &reads))
+        });
+        let is_amount = Vec::from_iter(is_amount);
+        // A column of whole numbers may well be a quantity or an account.
+        let amounts = pairs().zip(&is_amount).filter(|(_, is_amount)| **is_amount);
+        let best = amounts.min_by_key(|((at, (pair, mark)), _)| {
+            (!pair.is_amount(), !is_mostly(*at, &|cell| cell.contains(**mark)))
+        });
+        let amount_at = best.map(|((at, _), _)| at);
+        let stated = options.currency.column.as_ref();
+        let stated = stated.map(|_| pairs().count() + options.row_filter.len());
+        let is_guessed = options.currency.code.is_none();
+        let guessed =
+            (key_count..pairs().count()).find(|at| is_guessed && is_mostly(*at, &is_code));
+        (self.is_amount, self.amount_at, self.currency_at) =
+            (is_amount, amount_at, stated.or(guessed));
+    }
+
+    pub(super) fn time_cell<'r>(&self, row: &'r LedgerRow) -> Option<&'r str> {
+        row.cells().next_back().filter(|_| self.options.time.is_some())
+    }
+
+    pub(super) fn currency(&self, row: &LedgerRow) -> String {
+        let cell = |at: Option<usize>| row.cells().nth(at?);
+        match self.options.currency.code_of(cell(self.currency_at)) {
+            code if code.is_empty() => cell(self.amount_at).and_then(currency_in).unwrap_or(code),
+            code => code,
+        }
+    }
+
+    /// The value of each pair, and then those of the filter.
+    pub(super) fn values<'r>(
+        &'r self,
+        row: &'r LedgerRow,
+        currency: &'r str,
+    ) -> impl Iterator<Item = FoundValue<'r>> {
+        let cells = row.cells().zip(&self.marks);
+        cells.map(move |(text, mark)| FoundValue { text, mark: Some(*mark), currency })
+    }
+
+    /// A row's amount as it is printed.
+    pub(super) fn booked(&self, row: &LedgerRow) -> Option<PaperMoney> {
+        let at = self.amount_at?;
+        let text = self.options.pairs().nth(at)?.of_cell.extract(row.cells().nth(at)?)?;
+        let units = ExactAmount::of_cell(text, *self.marks.get(at)?)?.units()?;
+        Some(PaperMoney { units, currency: self.currency(row) })
+    }
+
+    /// A row's amount as it is compared.
+    pub(super) fn money(&self, row: &LedgerRow) -> Option<PaperMoney> {
+        let (at, currency) = (self.amount_at?, self.currency(row));
+        let found = self.values(row, &currency).nth(at)?;
+        let units = self.options.amount(self.options.pairs().nth(at)?, found).ok()?.units()?;
+        Some(PaperMoney { units, currency })
+    }
+
+    /// Whether the filter chooses a row, or why that is unknown.
+    fn is_chosen(&self, row: &LedgerRow) -> Result<bool, String> {
+        let cells = row.cells().zip(&self.marks).skip(self.options.pairs().count());
+        all_hold(self.options.row_filter.iter().zip(cells).map(|(condition, (cell, mark))| {
+            condition.holds(cell, |cell| ExactAmount::of_cell(cell, *mark)).ok_or_else(|| {
+                format!(
+                    "the filter cannot test `{}`, since `{cell}` is no plain amount; add a \
+                     condition that excludes such rows",
+                    condition.subject
+                )
+            })
+        }))
+    }
+
+    fn span(&self, row: &LedgerRow) -> Result<(u64, u64), String> {
+        let Some(cell) = self.time_cell(row).filter(|cell| !cell.is_empty()) else {
+            return Ok(ANY_TIME);
+        };
+        let ReconcileOptions { time_format, within_us, .. } = self.options;
+        let span = times::span_of(cell, time_format.as_deref());
+        let (first, last) = span.ok_or_else(|| times::fault_of(cell))?;
+        Ok((first.saturating_sub(*within_us), last.saturating_add(*within_us)))
+    }
+
+    /// Rejects a key that a spreadsheet has turned into a number.
+    fn check_key(&self, row: &LedgerRow) -> Result<(), String> {
+        let options = self.options;
+        let is_formatted = |cell: &&str| {
+            let number = cell.split_once("E+").or_else(|| cell.split_once("e+"));
+            let number = number.map_or(*cell, |it| it.0);
+            !options.plain_key(cell).bytes().all(|byte| byte.is_ascii_digit())
+                && cell.starts_with(|c: char| c.is_ascii_digit())
+                && cell.ends_with(|c: char| c.is_ascii_digit())
+                && ['.', ','].iter().any(|mark| ExactAmount::of_cell(number, *mark).is_some())
+        };
+        let keys = options.keys.iter().zip(row.cells());
+        let plain = keys.filter(|(pair, _)| pair.kind.is_none() && pair.of_cell.pattern.is_none());
+        match plain.map(|(_, cell)| cell).find(is_formatted) {
+            Some(cell) if !options.has_exact_keys => Err(format!(
+                "the key `{cell}` looks like a formatted number; export its column as text, pass \
+                 `--exact-keys` if calls spell it in the same way, or end the path of an amount \
+                 in `/1`"
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Gives a row its first state, and indexes it if a call can take it.
+    fn classify(&mut self, at: u32, skipped: Option<SkipReason>) -> Result<(), String> {
+        let Some(row) = self.row(at) else { return Ok(()) };
+        let (line, currency) = (row.line, self.currency(row));
+        let on_line = |why: String| format!("line {line}: {why}");
+        if skipped.is_none() && row.cells.contains(char::REPLACEMENT_CHARACTER) {
+            let why = "it is not UTF-8; give its `--encoding`, such as `windows-1252`";
+            return Err(on_line(why.to_owned()));
+        }
+        let normal = self.options.normal_forms(self.values(row, &currency).map(Ok));
+        let (is_chosen, span) = (self.is_chosen(row), self.span(row));
+        let unreadable = |why: &str| (RowState::Unreadable, Some(why.to_owned()));
+        let (mut state, doubt) = match (skipped, normal.key) {
+            (Some(reason), _) if reason != SkipReason::UnprovenSum => {
+                (RowState::Skipped(reason), None)
+            }
+            _ if is_chosen == Ok(false) => (RowState::Filtered, None),
+            (Some(_), _) => unreadable(UNPROVEN_SUM),
+            _ if matches!(row.shape, RowShape::AboveHeader) => unreadable(ABOVE_HEADER),
+            (None, Ok(None)) => unreadable(NO_KEY),
+            (None, Err(why)) => unreadable(&format!("its key cannot be read: {why}")),
+            (None, Ok(Some(_))) => {
+                self.check_key(row).map_err(on_line)?;
+                span.clone().map_err(on_line)?;
+                (RowState::Free, is_chosen.err())
             }
         };
-        let span =
-            (first.saturating_sub(options.within_us), last.saturating_add(options.within_us));
-        self.places.insert(key.into(), self.rows.len());
-        let cells = compared.join(SEPARATOR).into();
-        self.rows.push(LedgerRow { line, cells, span, matched: RowMatch::None });
+        let mut earlier_with_key = None;
+        match (state, normal.key) {
+            (RowState::Filtered, Ok(Some(key))) => drop(self.filtered_lines.insert(key, line)),
+            (RowState::Free, Ok(Some(key))) => {
+                let first = normal.all.map_or(at, |all| *self.by_values.entry(all).or_insert(at));
+                match self.row(first).filter(|_| first != at) {
+                    Some(first) => state = RowState::Repeat(first.line),
+                    None => earlier_with_key = self.by_key.insert(key, at),
+                }
+            }
+            _ => {}
+        }
+        if let Some(row) = self.rows.get_mut(at as usize) {
+            (row.state, row.span) = (state, span.unwrap_or(ANY_TIME));
+            (row.doubt, row.earlier_with_key) = (doubt.map(Box::from), earlier_with_key);
+        }
         Ok(())
     }
 }
+
+/// This many cells of a column show what it holds.
+const SAMPLE_ROWS: usize = 1_000;
+const NO_KEY: &str = "the row has no key, and is no sum of other rows; if it is no payment, \
+    exclude it with `rows` in a mapping";
+const UNPROVEN_SUM: &str = "it may be a sum; compare the amounts, so that it can be added up";
+const ABOVE_HEADER: &str = "it stands above the header; if it is no payment, exclude it with \
+    `rows` in a mapping";

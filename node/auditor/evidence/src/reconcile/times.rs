@@ -8,7 +8,10 @@ use jiff::tz::Offset;
 const SECOND_US: i64 = 1_000_000;
 const HOUR_US: i64 = 3600 * SECOND_US;
 /// The formats in which the day cannot be mistaken for the month, besides ISO 8601.
-const FORMATS: [&str; 4] = ["%d.%m.%Y %H:%M:%S", "%d.%m.%Y %H:%M", "%d.%m.%Y", "%Y/%m/%d"];
+const FORMATS: [&str; 6] =
+    ["%d.%m.%Y %H:%M:%S", "%d.%m.%Y %H:%M", "%d.%m.%Y", "%Y/%m/%d", "%d %b %Y", "%d-%b-%Y"];
+/// The numbers that spreadsheets give to the days from 1954 to 2119.
+const DATE_SERIALS: std::ops::Range<u32> = 20_000..80_000;
 
 /// The earliest and the latest microsecond. A time without an offset can be in any zone.
 pub(super) fn span_of(cell: &str, format: Option<&str>) -> Option<(u64, u64)> {
@@ -19,6 +22,21 @@ pub(super) fn span_of(cell: &str, format: Option<&str>) -> Option<(u64, u64)> {
     let (ahead_us, behind_us) = if has_offset { (0, 0) } else { (14 * HOUR_US, 12 * HOUR_US) };
     let start = start.as_microsecond();
     u64::try_from(start - ahead_us).ok().zip(u64::try_from(start + length_us + behind_us).ok())
+}
+
+/// Says why a cell is no time, and what to do.
+pub(super) fn fault_of(cell: &str) -> String {
+    let whole = cell.split(['.', ',']).next().and_then(|whole| whole.parse().ok());
+    let why = if whole.is_some_and(|day| DATE_SERIALS.contains(&day)) {
+        "is a spreadsheet's number for a date; use the bank's own file, or format the column as \
+         a date and save it again"
+    } else if cell.contains(char::is_numeric) {
+        "is not a time of a known format; pass `--time-format`, such as `%m/%d/%Y %H:%M` or \
+         `%d/%m/%Y`"
+    } else {
+        "is not a time; exclude such rows with `rows` in a mapping, or leave the time out"
+    };
+    format!("`{cell}` {why}")
 }
 
 fn iso(cell: &str) -> Option<(Timestamp, i64, bool)> {

@@ -1,10 +1,12 @@
 //! Rechecks logs that are validly signed: an honest one, and ones with a planted enforcement bug.
 
 mod auditor;
+mod books;
 mod guardrails;
 mod history;
 mod inputs;
 mod known_values;
+mod ledger;
 mod payments;
 mod quarter;
 mod renames;

@@ -8,21 +8,23 @@ use tollbook_policy::{
     ApproverKind, CallEffects, CallInputs, Cause, Deferred, Permit, Pin, TestedValue, ValueTest,
     Verdict,
 };
-use tollbook_report::{FindingKind, FindingWeight, PaperFinding, WorkingPaper};
+use tollbook_report::{FindingKind, FindingWeight, ItemClass, PaperFinding, WorkingPaper};
 
 use super::{CallChecker, GrantAtIndex, account_of};
 use crate::calls::PayloadLine;
 use crate::history::ANY_SIZE;
 use crate::recheck::approvals::{ApprovalNeed, REQUEST_LIFE_US};
+use crate::recheck::auditor_coverage::PolicyCoverage;
 use crate::recheck::auditor_ledger::{AuditorLedger, lifetime_us};
 use crate::recheck::auditor_policy::AuditorPolicy;
 use crate::recheck::evaluate::{self, CallArguments};
 use crate::recheck::labels::LABEL_SPAN_US;
-use crate::recheck::population::{FURTHER_ROUNDS, OUTSIDE_PERIOD, PaperDraft, finding_call};
+use crate::recheck::population::{FURTHER_ROUNDS, PaperDraft, finding_call};
 use crate::recheck::records::{CUT, CheckedIntent};
 use crate::recheck::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::recheck::sets::ValueStatus;
 use crate::recheck::{inputs, quotas, stack};
+use crate::reconcile::amount_of_call;
 
 const PASSED: FindingKind =
     FindingKind { weight: FindingWeight::Passed, name: "passed", label: "Calls that passed" };
@@ -39,6 +41,7 @@ pub(in crate::recheck) struct PolicyTest<'a> {
     rules: &'a AuditorPolicy,
     draft: PaperDraft<'a>,
     ledger: AuditorLedger,
+    coverage: PolicyCoverage<'a>,
     /// The digests of the arguments of input rounds that a later call continues.
     rounds: HashMap<String, [u8; 32]>,
 }
@@ -53,6 +56,8 @@ struct TestedCall<'a> {
     holder: &'a str,
     effects: CallEffects,
     digest: Option<[u8; 32]>,
+    /// `None` if they cannot be read.
+    arguments: Option<json::Value<'a>>,
 }
 
 impl TestedCall<'_> {
@@ -66,12 +71,18 @@ impl TestedCall<'_> {
 impl<'a> PolicyTest<'a> {
     pub(in crate::recheck) fn new(rules: &'a AuditorPolicy, mut draft: PaperDraft<'a>) -> Self {
         draft.paper.totals.extend([PASSED, EXCEPTION, UNCHECKED].map(|kind| (kind, 0)));
-        draft.expect_tools(&rules.tools);
         draft.paper.basis.extend(rules.warnings().map(|text| ("warning", text)));
-        Self { rules, draft, ledger: AuditorLedger::default(), rounds: HashMap::new() }
+        let coverage = PolicyCoverage::of(rules.policy.own());
+        Self { rules, draft, ledger: AuditorLedger::default(), coverage, rounds: HashMap::new() }
     }
 
-    pub(in crate::recheck) fn finish(self) -> WorkingPaper {
+    pub(in crate::recheck) fn finish(mut self) -> WorkingPaper {
+        self.coverage.report(&mut self.draft);
+        if self.draft.paper.money().next().is_some() {
+            let text = "the argument that a limit adds up, or else that a rule compares; in the \
+                        calls' own unit";
+            self.draft.paper.basis.push(("amounts", text.to_owned()));
+        }
         self.draft.finish()
     }
 
@@ -113,24 +124,41 @@ impl<'a> PolicyTest<'a> {
         exceeded
     }
 
-    fn report(&mut self, call: &TestedCall<'_>, found: CallFindings) {
-        let (kind, reasons) = if !self.draft.population.period().contains(&call.intent.t) {
-            return self.draft.paper.leave_out(OUTSIDE_PERIOD);
-        } else if !found.violations.is_empty() {
-            (EXCEPTION, Vec::from_iter(found.violations.into_iter().map(|(_, reason)| reason)))
-        } else if !found.unchecked.is_empty() {
-            let rule =
-                found.indeterminate_rule.map(|rule| format!("the rule `{rule}` is undecided"));
-            let reasons = found.unchecked.iter().map(|it| it.explanation().to_owned());
-            (UNCHECKED, rule.into_iter().chain(reasons).collect())
-        } else if self.rules.policy.own().restricts(call.tool) {
-            self.draft.paper.count(PASSED);
-            return;
+    /// Gives a call of the population its class. `missing` has the bounded paths that it lacks.
+    fn report(&mut self, call: &TestedCall<'_>, found: CallFindings, missing: &[&str]) {
+        let (calls, policy) = (&mut self.draft.paper.calls, self.rules.policy.own());
+        let missing = missing.iter().filter(|path| !self.draft.population.expects_absent(path));
+        let missing = missing.map(|path| {
+            format!(
+                "it has no `{path}`, so a bound did not test it; add a rule with `exists`, or pass \
+                 `--absent {path}`"
+            )
+        });
+        let rule = found.indeterminate_rule.map(|rule| format!("the rule `{rule}` is undecided"));
+        let unchecked = found.unchecked.iter().map(|it| it.explanation().to_owned());
+        let unchecked = Vec::from_iter(rule.into_iter().chain(unchecked).chain(missing));
+        let (kind, class, reasons) = if !found.violations.is_empty() {
+            let reasons = found.violations.into_iter().map(|(_, reason)| reason);
+            (EXCEPTION, ItemClass::Tested, reasons.collect())
+        } else if !unchecked.is_empty() {
+            (UNCHECKED, ItemClass::Untested, unchecked)
+        } else if policy.restricts(call.tool) {
+            (PASSED, ItemClass::Tested, Vec::new())
         } else {
-            return self.draft.paper.leave_out("calls to which no rule of the policy applies");
+            let reason = "calls to which no rule of the policy applies";
+            return calls.leave_out(ItemClass::Excluded, reason);
         };
+        calls.add(class);
+        let amount = policy
+            .amount_path(call.tool)
+            .zip(call.arguments)
+            .and_then(|(path, arguments)| amount_of_call(path, arguments));
+        if kind == PASSED {
+            self.draft.paper.count(PASSED, amount.as_ref());
+            return;
+        }
         let (call, detail) = (Some(finding_call(call.index, call.intent)), reasons.join("; "));
-        self.draft.add(PaperFinding { kind, call, line: None, key: String::new(), detail });
+        self.draft.add(PaperFinding { kind, call, line: None, key: String::new(), detail, amount });
     }
 }
 
@@ -142,28 +170,46 @@ impl CallChecker<'_> {
         (index, intent): (u64, &CheckedIntent<'_>),
         payload: Option<&PayloadLine>,
     ) {
-        let Some(tool) = test.draft.chosen_tool(intent) else { return };
+        let standing = test.draft.standing(intent);
+        if let Some((class, reason)) = standing.left_out {
+            test.draft.paper.calls.leave_out(class, reason);
+        }
+        // Every call that ran counts for limits, marks and labels, whatever the auditor has chosen.
+        let Some(tool) = standing.ran else { return };
+        let is_reported = standing.left_out.is_none();
         let (rules, mut found) = (test.rules, CallFindings::default());
         let policy = rules.policy.own();
         let arguments = evaluate::arguments(intent, payload.cloned());
         let digest = evaluate::digest_of(&arguments);
         if test.is_further_round(intent, digest) {
-            return test.draft.paper.leave_out(FURTHER_ROUNDS);
+            if is_reported {
+                test.draft.paper.calls.leave_out(ItemClass::Tested, FURTHER_ROUNDS);
+            }
+            return;
         }
         let json = readable(rules, tool, arguments);
         let grant = self.grant(&intent.grant, index);
         let account = account_of(intent.owner.as_deref(), intent.token_holder());
+        let arguments = json.as_ref().ok().map(json::Json::root);
         let call = TestedCall {
+            arguments,
             index,
             intent,
             tool,
             grant: &grant,
             holder: grant.holder.as_deref().unwrap_or(&account),
-            effects: policy.effects(tool, json.as_ref().ok().map(json::Json::root)),
+            effects: policy.effects(tool, arguments),
             digest: digest.filter(|_| json.is_ok()),
         };
+        test.coverage.count(&standing, arguments, &call.effects);
+        let mut missing = Vec::new();
         let permit = match &json {
-            Ok(json) => self.permit_of(rules, &call, json.root(), &mut found),
+            _ if !is_reported => None,
+            Ok(json) => {
+                let inputs = self.inputs_of(rules, &call);
+                missing = policy.missing_bounded(tool, json.root(), &inputs);
+                self.permit_of(rules, &call, &inputs, &mut found)
+            }
             Err(reason) => {
                 if !policy.shows(tool) && !tool.ends_with(CUT) {
                     found.violates(ViolationKind::Tool, "the policy does not allow the tool");
@@ -184,22 +230,23 @@ impl CallChecker<'_> {
         for label in policy.inspection(Some(tool)).labels() {
             test.ledger.labels.add(call.holder, label, intent.t, 1);
         }
-        test.report(&call, found);
+        if is_reported {
+            test.report(&call, found, &missing);
+        }
     }
 
     fn permit_of(
         &mut self,
         rules: &AuditorPolicy,
         call: &TestedCall<'_>,
-        arguments: json::Value<'_>,
+        inputs: &CallInputs,
         found: &mut CallFindings,
     ) -> Option<Permit> {
         let (policy, tool) = (&rules.policy, call.tool);
         let digest = call.intent.tool_definition.as_deref().filter(|_| policy.needs_schema(tool));
         let definition = digest.and_then(|digest| self.evaluator.definition(digest));
         let schema = definition.as_ref().and_then(|definition| definition.schema.as_ref());
-        let inputs = self.inputs_of(rules, call);
-        match policy.decide_with(tool, Some(arguments), Pin::Free(schema), &inputs) {
+        match policy.decide_with(tool, call.arguments, Pin::Free(schema), inputs) {
             (Verdict::Allow(permit), _) => return Some(permit),
             (Verdict::Deny(Cause::Rule { rule, indeterminate: true }), _) => {
                 found.indeterminate_rule = Some(policy.name_of_rule(rule));

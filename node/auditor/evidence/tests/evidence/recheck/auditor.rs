@@ -1,18 +1,19 @@
-//! An auditor's own policy, and the reconciliation with a ledger.
+//! An auditor's own policy.
+
+use std::path::Path;
 
 use tempfile::TempDir;
 
-use tollbook_audit::dir::VerifyOptions;
+use tollbook_evidence::auditor_files::decode_whole;
 use tollbook_evidence::package::read_identities;
-use tollbook_evidence::recheck::{AuditorPolicy, PayloadAccess, Population, recheck_against};
-use tollbook_evidence::reconcile::{LedgerRows, ReconcileOptions, decode, reconcile};
+use tollbook_evidence::recheck::{AuditorPolicy, Population, RecheckError, recheck_against};
 use tollbook_report::WorkingPaper;
 
-use super::signed_log::TestCall;
-use super::{CARL, Scenario, call, quarter};
+use super::signed_log::{START, TestCall, to_test};
+use super::{ANNA, CARL, HOUR, Scenario, call, quarter};
 
 /// The totals that are not zero.
-fn totals(paper: &WorkingPaper) -> String {
+pub(super) fn totals(paper: &WorkingPaper) -> String {
     let totals = paper.totals.iter().filter(|(_, total)| **total > 0);
     Vec::from_iter(totals.map(|(kind, total)| format!("{} {total}", kind.name))).join(", ")
 }
@@ -68,96 +69,111 @@ fn facts_count_only_where_the_log_or_the_auditor_proves_them() {
         ))
         .unwrap();
         rules.supply(facts).unwrap();
-        let (log, test) = ((&*export, &VerifyOptions::default()), (&rules, &Population::default()));
-        let paper = recheck_against(log, PayloadAccess::Export(Some(&key)), test, &mut |_| {});
+        let test = (&rules, &Population::default());
+        let paper = recheck_against(to_test(&[&export], &key), test, &mut |_| {});
         assert_eq!(totals(&paper.unwrap()), expected, "{tools} {facts}");
     }
 }
 
-/// Reconciles each file with the calls of a scenario. Returns the totals, or the error.
-fn reconciler(mut s: Scenario, key: &str, amount: &str) -> impl Fn(&[u8]) -> String + use<> {
+/// Tests exports against these entries of `tools`.
+fn tested(
+    s: &Scenario,
+    exports: &[&Path],
+    tools: &str,
+    population: &Population,
+) -> Result<WorkingPaper, RecheckError> {
+    let rules = AuditorPolicy::new(&format!(
+        r#"{{"version": "1", "default": "allow", "tools": {{{tools}}},
+        "marks": {{"changed": {{"kinds": ["text"], "expires": "1d"}}}}}}"#
+    ));
+    let key = read_identities(&s.folder.path().join("key")).unwrap();
+    recheck_against(to_test(exports, &key), (&rules.unwrap(), population), &mut |_| {})
+}
+
+fn cap(tool: &str, path: &str) -> String {
+    let condition = format!(r#"{{"path": "{path}", "op": "gt", "value": 100}}"#);
+    format!(r#""{tool}": {{"deny_if": [{{"conditions": [{condition}]}}]}}"#)
+}
+
+fn duties(changed: &str) -> String {
+    format!(
+        r#""change": {{"mark": [{{"name": "changed", "values": ["{changed}"]}}]}},
+        "pay": {{"deny_if": [{{"marked": {{"name": "changed", "values": ["args.to"], "by": "user"}}}}]}}"#
+    )
+}
+
+#[test]
+fn what_no_call_had_is_untested_unless_the_auditor_expects_that() {
+    let mut s = Scenario::new();
+    s.run(call("change", r#"{"to":"b"}"#));
+    s.run(call("pay", r#"{"to":"a","value":50,"currency":"eur"}"#));
+    s.run(call("tip", r#"{"value":5}"#));
+    s.run(call("tip", "{}"));
     let export = s.export(None);
-    let options = ReconcileOptions {
-        keys: Vec::from_iter(key.parse()),
-        compared: Vec::from_iter(amount.parse()),
-        ..ReconcileOptions::default()
+    for (tools, absent, expected) in [
+        (cap("pay", "args.value"), "", "passed"),
+        (cap("pay", "args.amount.value"), "", "incomplete"),
+        (cap("pay", "args.amount.value"), "args.amount.value", "passed"),
+        (cap("*", "args.amount"), "", "incomplete"),
+        (cap("tip", "args.value"), "", "incomplete"),
+        (cap("tip", "args.value"), "args.value", "passed"),
+        ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "", "incomplete"),
+        ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "pai", "passed"),
+        (duties("args.to"), "", "passed"),
+        (duties("args.too"), "args.too", "incomplete"),
+    ] {
+        let population = Population { absent: vec![absent.to_owned()], ..Population::default() };
+        let paper = tested(&s, &[&export], &tools, &population).unwrap();
+        assert_eq!(paper.result().0, expected, "{tools} {absent}: {paper:?}");
+        // The gateway's own policy does not know these tools, which is the only warning.
+        let warnings = paper.basis.iter().filter(|(label, _)| *label == "warning");
+        assert_eq!(warnings.count(), 1, "{:?}", paper.basis);
+    }
+    let paper = tested(&s, &[&export], &cap("pay", "args.value"), &Population::default()).unwrap();
+    assert_eq!(paper.calls.equation(), "4 = 1 tested + 3 excluded + 0 untested");
+    let sums = Vec::from_iter(paper.money().map(|(_, sum)| (sum.plain(), sum.currency)));
+    assert_eq!(sums, [("50".to_owned(), "EUR".to_owned())]);
+}
+
+#[test]
+fn a_chain_of_logs_is_tested_as_one_and_its_gap_is_reported() {
+    let mut s = Scenario::new();
+    s.run(call("change", r#"{"to":"b"}"#));
+    s.run(call("pay", r#"{"to":"a"}"#));
+    s.log.wait(HOUR);
+    s.run(call("browse", "{}"));
+    let earlier = s.export(None);
+    s.log = s.log.restored(&s.folder.path().join("restored"), super::POLICY);
+    s.log.create_grant(ANNA, "anna", "");
+    s.run(call("pay", r#"{"to":"b"}"#));
+    let later = s.export(None);
+    let result = |exports: &[&Path], since, until| {
+        let population = Population { since, until, ..Population::default() };
+        let paper = tested(&s, exports, &duties("args.to"), &population).unwrap();
+        format!("{}: {}", paper.result().0, paper.gaps.join("; "))
     };
-    move |file| {
-        let key = read_identities(&s.folder.path().join("key")).unwrap();
-        let rows = decode(file, None).and_then(|text| LedgerRows::read(text, &options));
-        rows.map_or_else(
-            |error| error,
-            |rows| {
-                let (log, all) = ((&*export, &VerifyOptions::default()), &Population::default());
-                let access = PayloadAccess::Export(Some(&key));
-                totals(&reconcile(log, access, (rows, all), &mut |_| {}).unwrap())
-            },
-        )
-    }
+    assert_eq!(result(&[&earlier], None, None), "passed: ");
+    assert_eq!(result(&[&later, &earlier], Some(START), Some(START + HOUR / 2)), "passed: ");
+    assert!(result(&[&earlier], Some(START - 1), None).starts_with("incomplete: the log begins"));
+    let cut = result(&[&earlier], None, Some(START + 3 * HOUR));
+    assert!(cut.starts_with("incomplete: the last signed record"), "{cut}");
+    assert!(result(&[&later], None, None).starts_with("incomplete: the log has no calls before"));
+    let both = result(&[&later, &earlier], None, None);
+    assert!(both.starts_with("exceptions: a restore lies between"), "{both}");
+    let twice = tested(&s, &[&earlier, &earlier], "", &Population::default());
+    assert!(matches!(twice, Err(RecheckError::NoChain { .. })));
 }
 
 #[test]
-fn a_file_gives_the_same_result_however_it_was_saved_or_an_error_that_says_why() {
-    let mut s = Scenario::new();
-    s.run(call("pay", r#"{"id":"007","cents":123450}"#));
-    s.run(call("pay", r#"{"id":8,"cents":"100000"}"#));
-    let read = reconciler(s, "id=args.id", "amount=args.cents/100");
-    for file in [
-        "id,amount\n007,1234.50\n8,1000",
-        "\u{feff}ID,Amount\r\n7,\"1,234.50\"\r\n\r\n,\r\n0008,\"1,000\"\r\n",
-        "sep=;\rRefunds; Q1\r\rId;Amount;Note\r\
-         =\"007\";1.234,50 €;\"a\rb\"\r'8;1.000;\rTotal;2.234,5",
-        "note\tid\tamount\n\t7.0\tCHF 1'234.50\t\nnote\tid\tamount\n\t8\tUS$1000.00\t\n",
-        "id|amount\n7 | 1\u{202f}234,5\n8 | +1 000\n",
-        "{\"id\":\"007\",\"amount\":1234.500}\n\n{\"amount\":\"1,000\",\"id\":8}\n",
+fn facts_that_could_be_misread_are_rejected_with_their_line() {
+    for (facts, expected) in [
+        (&b"{\"users\": {\"a\": {},\n\"a\": {}}}"[..], "line 2"),
+        (b"{\"users\": {\"Ann\": {},\n\"ann\": {}}}", "line 2: the user `ann` is listed twice"),
+        (b"{\"users\": {\"a\": {\"groups\":\n[\"interns \"]}}}", "line 2: `interns ` has a space"),
+        (b"{\"users\":\n{\"M\xfcller\": {}}}", "line 2: it is not UTF-8"),
     ] {
-        let little = Vec::from_iter(file.encode_utf16().flat_map(u16::to_le_bytes));
-        let big = Vec::from_iter(file.encode_utf16().flat_map(u16::to_be_bytes));
-        for bytes in [file.as_bytes(), &little, &big] {
-            assert_eq!(read(bytes), "matched 2", "{file}");
-        }
+        let mut rules = AuditorPolicy::new(r#"{"version": "1", "default": "allow"}"#).unwrap();
+        let error = decode_whole(facts).and_then(|text| rules.supply(&text)).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
     }
-    for (file, expected) in [
-        (&b"id,amount\n7,1234.51\n8,(1000)"[..], "difference 2"),
-        (b"id,amount\n7,1234.5 CR\n8,1E+3", "undetermined 2"),
-        (b"to,id,amount\nTotal,9,1\nTotal,,1", "call_without_row 2, row_without_call 1"),
-        (b"id;amount\n8;1.000", "--decimal"),
-        (b"id;amount\n7;1234,5\n8;1000.0", "--decimal"),
-        (b"id,amount\n7,1234.5\n\n8,1,000", "line 4 has more cells"),
-        (b"id,amount\n7,\"1234.5\n8,1000\n", "line 2: a quote is not closed"),
-        (b"id,amount\n1.23457E+15,5", "--exact-keys"),
-        (b"id;amount\n7;1234,5 \x80", "--encoding"),
-        (b"id,amount,ID\n7,1,8", "several columns"),
-        (b"ref,amount\n7,1", "the widest has `ref`, `amount`"),
-        (b"{\"Id\":7,\"amount\":1}", "no line has the field `id`"),
-        (b"PK\x03\x04", "workbook"),
-    ] {
-        assert!(read(file).contains(expected), "{expected}: {}", read(file));
-    }
-}
-
-#[test]
-fn rows_settle_unknown_outcomes_and_the_elements_of_a_batch() {
-    let mut s = Scenario::new();
-    s.run(call("pay", r#"{"all":[{"id":"a","n":1},{"id":"b","n":2}]}"#));
-    s.end(call("pay", r#"{"all":[{"id":"c","n":3},{"id":"d","n":4}]}"#), "timeout", &[]);
-    s.end(call("pay", r#"{"all":[{"id":"e","n":5},{"id":"f","n":6}]}"#), "tool_error", &[]);
-    s.run(call("pay", r#"{"all":[{"id":"f","n":6}]}"#));
-    s.log.intent(TestCall { is_denied: true, ..call("pay", r#"{"all":[{"id":"g","n":7}]}"#) });
-    assert_eq!(
-        reconciler(s, "id=args.all[*].id", "n=args.all[*].n")(
-            b"id,n\na,1\nb,2\nc,3\ne,5\nf,6\ng,7"
-        ),
-        "matched 3, unknown_with_row 1, unknown_without_row 1, difference 1, row_without_call 1"
-    );
-}
-
-#[test]
-fn an_erased_call_explains_one_row_but_not_two() {
-    let mut s = Scenario::new();
-    s.log.is_erased = true;
-    s.run(call("pay", r#"{"id":"a"}"#));
-    let read = reconciler(s, "id=args.id", "");
-    assert_eq!(read(b"id\na"), "undetermined 1, unreadable_call 1");
-    assert_eq!(read(b"id\na\nb"), "surplus_rows 1, undetermined 2, unreadable_call 1");
 }

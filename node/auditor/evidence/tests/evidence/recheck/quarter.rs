@@ -6,17 +6,14 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use tollbook_audit::Record;
-use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::record::Approval;
 use tollbook_evidence::history::rfc_3339;
 use tollbook_evidence::package::read_identities;
-use tollbook_evidence::recheck::{
-    AuditorPolicy, PayloadAccess, Population, RecheckEvent, recheck_against,
-};
-use tollbook_evidence::reconcile::{LedgerRows, ReconcileOptions, reconcile};
+use tollbook_evidence::recheck::{AuditorPolicy, Population, RecheckEvent, recheck_against};
+use tollbook_evidence::reconcile::{LedgerMapping, LedgerRows, reconcile};
 use tollbook_report::WorkingPaper;
 
-use super::signed_log::{SignedLog, TestCall, write_identity};
+use super::signed_log::{SignedLog, TestCall, to_test, write_identity};
 
 const MINUTE_US: u64 = 60_000_000;
 const DAY_US: u64 = 24 * 60 * MINUTE_US;
@@ -30,6 +27,11 @@ const AUDITOR: &str = r#"{"version": "1", "default": "allow", "tools": {"refund"
      "approvers": 2, "approved_by": {"users": ["ben", "cleo", "dora", "emil"]}}],
   "limits": [{"counter": "sum", "window": "day", "scope": "owner", "max": 30000,
               "increment_from": "args.amount"}]}}}"#;
+const MAPPING: &str = r#"{"match": [{"column": "ID", "path": "result.id"}],
+  "compare": [{"column": "Amount", "path": "args.amount"}, {"column": "Part", "path": "args.part"}],
+  "time": {"column": "Time", "within_minutes": 1}}"#;
+/// Of this many refunds, one has the key that they all share.
+const SHARED_KEY_EVERY: u64 = 20;
 
 /// The calls or keys that a test must name, by the kind of finding.
 pub(crate) type Planted = BTreeMap<&'static str, BTreeSet<String>>;
@@ -76,6 +78,15 @@ impl Quarter {
         let key = self.next_key();
         self.add_row(&key, amount);
         (self.call(call, amount, Some(&key)), key)
+    }
+
+    /// Its number tells it from the other refunds with that key.
+    fn refund_under_shared_key(&mut self, call: TestCall<'_>, number: u64) {
+        let time = rfc_3339(self.log.now());
+        writeln!(self.ledger, "shared;1,00;{time};{number}").expect("the folder is writable");
+        let arguments = format!(r#"{{"amount":1,"part":{number}}}"#);
+        let id = self.log.intent(TestCall { tool: "refund", arguments: &arguments, ..call });
+        self.log.result((call.grant, &id), r#"{"result":{"structuredContent":{"id":"shared"}}}"#);
     }
 
     fn approved(&mut self, grant: &str, approvers: &[&str], amount: i64) -> String {
@@ -157,13 +168,15 @@ pub(crate) fn generate(dir: &Path, calls: u64) -> [Planted; 2] {
     let (of_policy, of_ledger) = (Planted::new(), Planted::new());
     let mut quarter =
         Quarter { log, ledger: BufWriter::new(ledger), refunds: 0, of_policy, of_ledger };
-    writeln!(quarter.ledger, "Refunds\n\nID;Amount;Time").expect("the folder is writable");
+    writeln!(quarter.ledger, "Refunds\n\nID;Amount;Time;Part").expect("the folder is writable");
     for number in 0..calls {
         let grant = grant_of(number % USERS);
-        quarter.refund(
-            TestCall { grant: &grant, ..TestCall::default() },
-            1 + (number % 9).cast_signed(),
-        );
+        let call = TestCall { grant: &grant, ..TestCall::default() };
+        if number % SHARED_KEY_EVERY == 0 {
+            quarter.refund_under_shared_key(call, number);
+        } else {
+            quarter.refund(call, 1 + (number % 9).cast_signed());
+        }
         if number % USERS == 0 {
             quarter.log.wait(80 * DAY_US / calls * USERS);
         }
@@ -177,7 +190,9 @@ pub(crate) fn generate(dir: &Path, calls: u64) -> [Planted; 2] {
 }
 
 fn note(found: &mut Planted, event: &RecheckEvent<'_>) {
-    if let RecheckEvent::Finding(finding) = event {
+    if let RecheckEvent::Finding(finding) = event
+        && finding.kind.name != "skipped_row"
+    {
         let call = finding.call.as_ref().filter(|_| finding.key.is_empty());
         plant(found, finding.kind.name, call.map_or(&finding.key, |call| &call.id));
     }
@@ -187,8 +202,7 @@ pub(crate) fn test_policy(dir: &Path) -> (WorkingPaper, Planted) {
     let key = read_identities(&dir.join("key")).expect("it was generated");
     let (rules, mut found) = (AuditorPolicy::new(AUDITOR).expect("it is valid"), Planted::new());
     let paper = recheck_against(
-        (&dir.join("export"), &VerifyOptions::default()),
-        PayloadAccess::Export(Some(&key)),
+        to_test(&[&dir.join("export")], &key),
         (&rules, &Population::default()),
         &mut |event| note(&mut found, &event),
     );
@@ -197,19 +211,12 @@ pub(crate) fn test_policy(dir: &Path) -> (WorkingPaper, Planted) {
 
 pub(crate) fn reconcile_ledger(dir: &Path) -> (WorkingPaper, Planted) {
     let key = read_identities(&dir.join("key")).expect("it was generated");
-    let options = ReconcileOptions {
-        keys: Vec::from_iter("id=result.id".parse()),
-        compared: Vec::from_iter("amount=args.amount".parse()),
-        time: Some("time".to_owned()),
-        within_us: MINUTE_US,
-        ..ReconcileOptions::default()
-    };
+    let options = LedgerMapping::read(MAPPING).expect("it is valid").options;
     let text = fs::read_to_string(dir.join("ledger.csv")).expect("it was generated");
     let (rows, mut found) =
         (LedgerRows::read(text, &options).expect("it is valid"), Planted::new());
     let paper = reconcile(
-        (&dir.join("export"), &VerifyOptions::default()),
-        PayloadAccess::Export(Some(&key)),
+        to_test(&[&dir.join("export")], &key),
         (rows, &Population::default()),
         &mut |event| note(&mut found, &event),
     );

@@ -19,7 +19,8 @@ use tollbook_audit::record::{
 };
 use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex, text_chunks};
-use tollbook_evidence::package::{PackageError, Recipients, attach_payloads};
+use tollbook_evidence::package::{Identities, PackageError, Recipients, attach_payloads};
+use tollbook_evidence::recheck::{LogToTest, PayloadAccess};
 use tollbook_policy::ToolDefinition;
 use tollbook_report::{EvidenceQuery, stage_export};
 
@@ -93,21 +94,33 @@ fn encode(entry: &FrameOrigin, call: Option<&str>, record: &Record<'_>) -> Vec<u
 impl SignedLog {
     /// A log with the server `shop`, whose tools are pinned, and the policy `main`.
     pub(crate) fn new(dir: &Path, policy: &str) -> Self {
+        Self::begin(dir, policy, (ORIGIN, START), None)
+    }
+
+    /// The log of a cluster that was restored from this one, an hour after its last record.
+    pub(crate) fn restored(&self, dir: &Path, policy: &str) -> Self {
+        let note = fs::read_to_string(self.dir.join("log").join(CHECKPOINT));
+        let note = note.expect("the log was exported");
+        let body = note.split_inclusive("\n\n").next().and_then(|body| body.strip_suffix('\n'));
+        Self::begin(dir, policy, (&ORIGIN.replace('0', "1"), self.now() + 3_600_000_000), body)
+    }
+
+    fn begin(dir: &Path, policy: &str, (origin, start): (&str, u64), prior: Option<&str>) -> Self {
         for folder in [SEGMENTS, CHECKPOINTS] {
             fs::create_dir_all(dir.join("log").join(folder)).expect("the folder is writable");
         }
-        let key = LogKey::from_seed(ORIGIN, &[7; 32]).expect("the origin is a valid key name");
+        let key = LogKey::from_seed(origin, &[7; 32]).expect("the origin is a valid key name");
         put(&dir.join(TRUST), &single_signer_text(&key.verifier()));
         let entry =
-            FrameOrigin { term: 1, log_index: 1, config_epoch: 0, node: 1, wall_us: Micros(START) };
+            FrameOrigin { term: 1, log_index: 1, config_epoch: 0, node: 1, wall_us: Micros(start) };
         let genesis = Record::Genesis(GenesisRecord {
-            origin: ORIGIN,
+            origin,
             log_key: &key.verifier().to_string(),
             members: &[(1, "n1")],
             software: "test",
-            prior: None,
+            prior,
         });
-        let (head, frames) = Head::begin(ORIGIN, &entry, &[encode(&entry, None, &genesis)]);
+        let (head, frames) = Head::begin(origin, &entry, &[encode(&entry, None, &genesis)]);
         let payloads = File::create(dir.join("plaintext")).expect("the folder is writable");
         let mut log = Self {
             dir: dir.to_owned(),
@@ -386,6 +399,16 @@ impl SignedLog {
         attached.expect("the payloads match their records");
         staged.finish().expect("the folder is writable");
     }
+}
+
+/// Exports as the auditor's tests take them.
+pub(crate) fn to_test<'a>(exports: &[&'a Path], key: &'a Identities) -> Vec<LogToTest<'a>> {
+    let log = |folder: &&'a Path| LogToTest {
+        folder,
+        options: VerifyOptions::default(),
+        access: PayloadAccess::Export(Some(key)),
+    };
+    exports.iter().map(log).collect()
 }
 
 /// Writes a new age identity to a file, and returns its recipient.

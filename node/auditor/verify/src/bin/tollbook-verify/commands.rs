@@ -113,9 +113,7 @@ pub(crate) fn run() -> Result<Exit, CommandFailure> {
             files.folder().note_unverified(EXECUTABLE);
             calls::list(&query, format, |row| files.search(&query, None, row))
         }
-        VerifierCommand::Recheck(args) => recheck::run(&args, &args.evidence.open()?, None, output),
-        VerifierCommand::Reconcile(args) => {
-            reconcile::run(&args, &args.evidence.open()?, None, output)
-        }
+        VerifierCommand::Recheck(args) => recheck::run(&args, &mut args.open()?, output),
+        VerifierCommand::Reconcile(args) => reconcile::run(&args, &mut args.open()?, output),
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use tollbook_verify::evidence::EvidenceLog;
 use tollbook_verify::recheck::{self, RecheckArgs};
 use tollbook_verify::reconcile::{self, ReconcileArgs};
 
@@ -18,10 +19,7 @@ pub(in crate::commands) struct AuditRecheckArgs {
 }
 
 pub(super) fn run(args: &AuditRecheckArgs, output: Output) -> Result<Exit, Failure> {
-    let folder = args.recheck.evidence.open()?;
-    let mut reader = args.key.evidence_reader(folder.path())?;
-    let decrypted = reader.as_mut().map(|reader| reader as _);
-    Ok(recheck::run(&args.recheck, &folder, decrypted, output)?)
+    Ok(recheck::run(&args.recheck, &mut decrypted(args.recheck.open()?, &args.key)?, output)?)
 }
 
 #[derive(Args, Debug)]
@@ -34,8 +32,12 @@ pub(in crate::commands) struct AuditReconcileArgs {
 }
 
 pub(super) fn run_reconcile(args: &AuditReconcileArgs, output: Output) -> Result<Exit, Failure> {
-    let folder = args.reconcile.evidence.open()?;
-    let mut reader = args.key.evidence_reader(folder.path())?;
-    let decrypted = reader.as_mut().map(|reader| reader as _);
-    Ok(reconcile::run(&args.reconcile, &folder, decrypted, output)?)
+    Ok(reconcile::run(&args.reconcile, &mut decrypted(args.reconcile.open()?, &args.key)?, output)?)
+}
+
+fn decrypted(mut logs: Vec<EvidenceLog>, key: &BackupKeyArgs) -> Result<Vec<EvidenceLog>, Failure> {
+    for log in &mut logs {
+        log.decrypted = key.evidence_reader(log.folder.path())?.map(|reader| Box::new(reader) as _);
+    }
+    Ok(logs)
 }
