@@ -99,7 +99,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
     ("oauth2", &["tollbook-oauth"]),
     ("openraft", &["tollbook-raft"]),
     ("quinn", &["tollbook-raft"]),
-    ("regex-automata", &["tollbook-goregex", "tollbook-policy"]),
+    ("regex-automata", &["tollbook-evidence", "tollbook-goregex", "tollbook-policy"]),
     ("rocksdb", &["tollbook-storage"]),
     ("simd-json", &["tollbook-evidence", "tollbook-mcp"]),
     ("sqlparser", &["tollbook-sql"]),

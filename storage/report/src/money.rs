@@ -27,8 +27,10 @@ impl PaperMoney {
     }
 
     fn written(&self, whole: impl FnOnce(u128) -> String) -> String {
-        let (units, one) = (self.units.unsigned_abs(), 10_u128.pow(Self::DECIMALS));
-        let (sign, whole) = (if self.units < 0 { "-" } else { "" }, whole(units / one));
+        let units = self.units.unsigned_abs();
+        let one = 10_u128.pow(Self::DECIMALS);
+        let sign = if self.units < 0 { "-" } else { "" };
+        let whole = whole(units / one);
         let width = Self::DECIMALS as usize;
         match format!("{:0width$}", units % one).trim_end_matches('0') {
             "" => format!("{sign}{whole}"),

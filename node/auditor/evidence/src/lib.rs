@@ -1,6 +1,7 @@
 //! Answers an auditor's questions from the files of an audit log. It needs no running node, and
 //! knows nothing about sockets, Raft or RocksDB.
 
+mod amounts;
 pub mod auditor_files;
 mod borrowed_text;
 pub mod calls;

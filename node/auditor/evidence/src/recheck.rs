@@ -13,6 +13,7 @@ pub(crate) mod chain;
 mod check_decisions;
 mod checker;
 pub(crate) mod evaluate;
+mod gaps;
 mod inputs;
 mod labels;
 mod marks;
@@ -141,7 +142,8 @@ pub fn recheck_against<'a>(
     tell: TellEvent<'a>,
 ) -> Result<WorkingPaper, RecheckError> {
     test_logs("test of a policy", logs, (population, tell), |draft, chain| {
-        let (mut test, mut violating) = (PolicyTest::new(rules, draft), 0);
+        let mut test = PolicyTest::new(rules, draft);
+        let mut violating = 0;
         for ChainedLog { folder, verification, mut payloads, pass, sets } in chain {
             let partial = verification.partial.as_ref();
             let mut checker = CallChecker::new(&pass.history, pass.resumed, sets, partial);

@@ -1,7 +1,6 @@
 //! Compares the audit log with the rows of a system of record, to find what went around the
 //! gateway. The rows are kept in memory, and the calls pass by once.
 
-mod amounts;
 mod calls;
 mod currencies;
 mod fields;
@@ -12,13 +11,13 @@ mod matcher;
 mod options;
 mod rows;
 mod sheet;
+mod sheet_row;
 mod skipped;
 mod times;
 
 use tollbook_audit::read::RecordKind;
 use tollbook_report::{SignedRecords, WorkingPaper};
 
-pub(crate) use self::currencies::amount_of_call;
 pub use self::fields::ColumnPair;
 pub use self::mapping::LedgerMapping;
 use self::matcher::RowMatcher;

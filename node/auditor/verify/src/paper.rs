@@ -120,7 +120,8 @@ impl PaperArgs {
             TellEvent<'_>,
         ) -> Result<WorkingPaper, RecheckError>,
     ) -> Result<Exit, CommandFailure> {
-        let (identities, options) = (evidence.identities()?, evidence.verify_options(logs));
+        let identities = evidence.identities()?;
+        let options = evidence.verify_options(logs);
         let format = self.format.unwrap_or(match output {
             Output::Table => PaperFormat::Table,
             Output::Json => PaperFormat::Json,

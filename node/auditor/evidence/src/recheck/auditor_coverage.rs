@@ -41,6 +41,9 @@ pub(super) struct PolicyCoverage<'p> {
     entries: BTreeMap<&'p str, CountedEntry<'p>>,
     /// The calls that have left each mark. Any call can, whatever the auditor has chosen.
     marks: BTreeMap<String, u64>,
+    policy: &'p Policy,
+    /// The calls of the population that each limit has counted.
+    charged: BTreeMap<u32, u64>,
 }
 
 impl<'p> PolicyCoverage<'p> {
@@ -49,7 +52,12 @@ impl<'p> PolicyCoverage<'p> {
             let none = EntryCounts { calls: 0, readable: 0, with_path: vec![0; entry.paths.len()] };
             (entry.tool, CountedEntry { entry, in_population: none.clone(), not_chosen: none })
         });
-        Self { entries: entries.collect(), marks: BTreeMap::new() }
+        Self {
+            entries: entries.collect(),
+            marks: BTreeMap::new(),
+            policy,
+            charged: BTreeMap::new(),
+        }
     }
 
     pub(super) fn count(
@@ -60,6 +68,9 @@ impl<'p> PolicyCoverage<'p> {
     ) {
         for marks in effects.marks.iter().filter(|marks| !marks.values.is_empty()) {
             *self.marks.entry(marks.name.clone()).or_default() += 1;
+        }
+        for charge in effects.charges.iter().filter(|_| standing.left_out.is_none()) {
+            *self.charged.entry(charge.limit).or_default() += 1;
         }
         for tool in standing.ran.filter(|tool| *tool != "*").into_iter().chain(["*"]) {
             let Some(counted) = self.entries.get_mut(tool) else { continue };
@@ -86,12 +97,20 @@ impl<'p> PolicyCoverage<'p> {
                 draft.note_tool(tool, counts.calls);
             }
             for (path, calls) in entry.paths.iter().zip(&counts.with_path) {
-                let (name, among) = (path.text(), Some(counts.readable));
+                let name = path.text();
+                let among = Some(counts.readable);
                 let description = format!("`{name}` in `{tool}`");
                 // Without a readable call, the paper already says why the entry is untested.
                 if counts.readable > 0 {
                     draft.note_presence(&Presence { name, description, calls: *calls, among });
                 }
+            }
+            for row in entry.conditional_limits.iter().filter(|_| in_population.readable > 0) {
+                let Some(limit) = self.policy.limits().get(*row as usize) else { continue };
+                let name = &limit.rule;
+                let calls = self.charged.get(row).copied().unwrap_or(0);
+                let description = format!("the conditions of `{name}`");
+                draft.note_presence(&Presence { name, description, calls, among: None });
             }
             tested_marks.extend(entry.tested_marks.iter().filter(|_| in_population.calls > 0));
         }

@@ -7,9 +7,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use tollbook_policy::json::line_and_column;
-use tollbook_policy::{CallerClaims, Policy, PolicyStack, Severity};
+use tollbook_policy::{CallerClaims, Policy, PolicyStack, Severity, folded};
 
-use crate::auditor_files::read_json;
+use crate::auditor_files::{parse_json, read_json};
 use crate::history::user_key;
 
 #[derive(Debug, Default, Deserialize)]
@@ -31,6 +31,8 @@ struct UserEntry {
 #[derive(Debug)]
 pub struct AuditorPolicy {
     pub(super) policy: PolicyStack,
+    /// Every string of the policy.
+    texts: HashSet<String>,
     groups: HashMap<String, Vec<String>>,
     claims: HashMap<String, CallerClaims>,
     /// In their normal forms.
@@ -69,11 +71,32 @@ fn check_unpadded<'n>(
     })
 }
 
+fn strings_of(json: &str) -> HashSet<String> {
+    let parsed = parse_json(json.trim_start_matches('\u{feff}'), 1);
+    parsed.iter().flat_map(|json| json.root().strings()).map(String::from).collect()
+}
+
 impl AuditorPolicy {
+    /// Conditions compare exactly, so another spelling of a group or claim hides an exception.
+    fn check_spellings(&self, text: &str, supplied: &HashSet<String>) -> Result<(), String> {
+        check_unpadded(text, supplied.iter())?;
+        let own = HashMap::<_, _>::from_iter(self.texts.iter().map(|it| (folded(it), it)));
+        let others = supplied.iter().filter(|it| !self.texts.contains(*it));
+        let similar = others.filter_map(|it| Some((it, own.get(&folded(it))?))).min();
+        similar.map_or(Ok(()), |(given, wanted)| {
+            let line = line_of(text, given);
+            Err(format!(
+                "line {line}: `{given}` differs from the policy's `{wanted}` only in letter case \
+                 or Unicode form; spell both alike"
+            ))
+        })
+    }
+
     /// Compiles a policy, or says what is wrong with it.
     pub fn new(text: &str) -> Result<Self, String> {
         Ok(Self {
             policy: PolicyStack::new(Arc::new(compiled(text)?), None, Vec::new()),
+            texts: strings_of(text),
             groups: HashMap::new(),
             claims: HashMap::new(),
             sets: HashMap::new(),
@@ -84,8 +107,11 @@ impl AuditorPolicy {
     /// Adds a file of facts, or says what is wrong with it.
     pub fn supply(&mut self, text: &str) -> Result<(), String> {
         let (file, mut users): (FactsFile, _) = (read_json(text)?, HashSet::new());
+        let mut supplied = HashSet::new();
         for (name, UserEntry { groups, claims }) in file.users {
-            check_unpadded(text, groups.iter().flatten().chain([&name]))?;
+            check_unpadded(text, [&name].into_iter())?;
+            supplied.extend(groups.iter().flatten().cloned());
+            supplied.extend(claims.iter().flat_map(|claims| strings_of(claims.get())));
             if !users.insert(user_key(&name)) {
                 let line = line_of(text, &name);
                 return Err(format!("line {line}: the user `{name}` is listed twice; merge both"));
@@ -98,6 +124,7 @@ impl AuditorPolicy {
                 self.claims.insert(user_key(&name), claims);
             }
         }
+        self.check_spellings(text, &supplied)?;
         for (name, values) in file.sets {
             let set = self.policy.own().sets().iter().find(|set| set.name == name);
             let kind =

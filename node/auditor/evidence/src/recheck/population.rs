@@ -7,7 +7,7 @@ use tollbook_audit::read::RecordKind;
 use tollbook_report::ItemClass::{self, Excluded, Tested};
 use tollbook_report::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
 
-use super::chain::{ChainedLog, gaps};
+use super::gaps::{ChainedLog, gaps};
 use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
 use super::{RecheckError, RecheckEvent, TellEvent};
 use crate::history::{HistoryError, rfc_3339};
@@ -143,7 +143,8 @@ impl<'a> PaperDraft<'a> {
         tell: TellEvent<'a>,
     ) -> Result<Self, RecheckError> {
         let servers = chain.iter().flat_map(|log| log.pass.history.server_names());
-        let (servers, mut server_ids) = (BTreeMap::from_iter(servers), BTreeSet::new());
+        let servers = BTreeMap::from_iter(servers);
+        let mut server_ids = BTreeSet::new();
         let is_whole = chain.iter().all(|log| log.verification.partial.is_none());
         for wanted in &population.servers {
             let ids = servers.iter().filter(|(id, name)| *id == wanted || *name == wanted);
@@ -165,8 +166,10 @@ impl<'a> PaperDraft<'a> {
         paper.basis.splice(0..0, head);
         paper.calls.total = survey.intents;
         let blind;
-        (blind, paper.gaps) =
-            gaps(chain, population).into_iter().map(|it| (it.span, it.text)).unzip();
+        (blind, paper.gaps) = gaps(chain, population.since, population.until)
+            .into_iter()
+            .map(|it| (it.span, it.text))
+            .unzip();
         Ok(Self {
             paper,
             population,

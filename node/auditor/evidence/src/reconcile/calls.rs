@@ -6,10 +6,10 @@ use tollbook_policy::json::{self, Json, Kind, Value};
 use tollbook_policy::{PathPart, is_omitted, with_result_data};
 use tollbook_report::FindingCall;
 
-use super::amounts::ExactAmount;
 use super::fields::{CallField, FieldSource};
 use super::filter::all_hold;
 use super::options::{FoundValue, NormalValues, ReconcileOptions};
+use crate::amounts::ExactAmount;
 use crate::history::ANY_SIZE;
 
 const NO_RESULT: &str = "its result is unavailable: it was never received or captured, was erased, \

@@ -2,12 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tollbook_policy::ReadPath;
-use tollbook_policy::json::Value;
-use tollbook_report::PaperMoney;
-
-use super::amounts::ExactAmount;
 use super::fields::CallField;
+use crate::amounts::{is_code, normal_code};
 
 /// The currencies of ISO 4217 whose minor unit is not a hundredth.
 const DECIMALS: [(u8, &str); 3] = [
@@ -15,8 +11,6 @@ const DECIMALS: [(u8, &str); 3] = [
     (3, "BHD IQD JOD KWD LYD OMR TND"),
     (4, "CLF UYW"),
 ];
-/// A longer text is no currency's code.
-const CODE_CHARS_MAX: usize = 5;
 
 /// Where the currency of a row and of a call is.
 #[derive(Clone, Debug, Default)]
@@ -40,28 +34,4 @@ impl CurrencySource {
         let standard = is_code(code).then(|| listed.map_or(2, |(decimals, _)| *decimals));
         self.decimals.get(code).copied().or(standard)
     }
-}
-
-pub(super) fn is_code(text: &str) -> bool {
-    text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic())
-}
-
-fn normal_code(text: &str) -> String {
-    if text.chars().count() <= CODE_CHARS_MAX { text.to_uppercase() } else { String::new() }
-}
-
-/// The sum of the amounts at a path of a policy. Without a currency beside them, the path stands
-/// in for it, so that unlike amounts are never added up.
-pub(crate) fn amount_of_call(path: ReadPath<'_>, arguments: Value<'_>) -> Option<PaperMoney> {
-    let amounts = path.values(arguments).into_iter().map(|value| {
-        ExactAmount::of_call(value.as_str().as_deref().unwrap_or_else(|| value.raw()))?.units()
-    });
-    let units = amounts.reduce(|sum, more| sum?.checked_add(more?))??;
-    let (keys, _) = path.text().rsplit_once('.').unwrap_or_default();
-    let parent = keys.split('.').skip(1).try_fold(arguments, Value::get);
-    let stated = parent.into_iter().chain([arguments]).find_map(|object| {
-        ["currency", "currency_code"].into_iter().find_map(|key| object.get(key)?.as_str())
-    });
-    let code = stated.map(|code| normal_code(&code)).filter(|code| !code.is_empty());
-    Some(PaperMoney { units, currency: code.unwrap_or_else(|| format!("({})", path.text())) })
 }

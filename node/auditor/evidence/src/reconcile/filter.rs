@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use tollbook_policy::MarkKind;
 
-use super::amounts::ExactAmount;
+use crate::amounts::ExactAmount;
 
 #[derive(Clone, Debug)]
 enum FilterTest {
@@ -90,6 +90,21 @@ impl<Subject> FilterCondition<Subject> {
 
     pub(super) const fn tests_presence(&self) -> bool {
         matches!(self.test, FilterTest::Exists)
+    }
+
+    /// The values that the condition chooses, and that none of the texts has.
+    pub(super) fn unused_values<'t>(&self, texts: impl Iterator<Item = &'t str>) -> Vec<&String> {
+        let (FilterTest::In(values), false) = (&self.test, self.is_negated) else {
+            return Vec::new();
+        };
+        let mut unused = Vec::from_iter(values.iter().filter(|value| !value.is_empty()));
+        for text in texts.map(folded) {
+            unused.retain(|value| **value != text);
+            if unused.is_empty() {
+                break;
+            }
+        }
+        unused
     }
 
     /// `None` if the condition needs an amount, and `amount` finds none in the text.

@@ -3,8 +3,8 @@
 use tollbook_policy::json::{Kind, Value};
 use tollbook_report::PaperMoney;
 
-use super::amounts::ExactAmount;
-use super::sheet::{EachRow, RowShape, SheetRow};
+use super::sheet_row::{EachRow, OtherCells, RowShape, SheetRow};
+use crate::amounts::ExactAmount;
 use crate::auditor_files::parse_json;
 
 /// A column is a key, or keys that are joined by dots.
@@ -45,7 +45,9 @@ impl JsonRows<'_> {
         });
         let cells = Vec::from_iter(cells);
         let cells = Vec::from_iter(cells.iter().map(String::as_str));
-        (self.each)(SheetRow { line, cells: &cells, shape: RowShape::Usual });
+        let shape = RowShape::Usual;
+        let content = OtherCells::Details;
+        (self.each)(SheetRow { line, cells: &cells, missing: Box::default(), shape, content });
         Ok(())
     }
 
@@ -62,7 +64,8 @@ impl JsonRows<'_> {
             }
             _ => vec![root],
         };
-        let (mut line, mut counted) = (1_usize, 0);
+        let mut line = 1_usize;
+        let mut counted = 0;
         for row in rows {
             line += text.get(counted..row.offset()).unwrap_or_default().matches('\n').count();
             counted = row.offset();

@@ -66,6 +66,7 @@ impl<'a> RowMatcher<'a> {
         let is_payment = |state| !matches!(state, RowState::Skipped(_));
         let count = rows.rows.iter().filter(|row| is_payment(row.state)).count();
         draft.paper.basis.insert(1, ("rows", count.to_string()));
+        draft.paper.basis.extend(rows.unused_filter_values().into_iter().map(|it| ("warning", it)));
         if !rows.options.reads_results() {
             let text = "results were not read, so success means only MCP's status; a failure \
                         that a server reports as ordinary text counts as a success";
@@ -265,7 +266,8 @@ impl<'a> RowMatcher<'a> {
     }
 
     fn money(&self, entry: &CallEntry) -> Option<PaperMoney> {
-        let (options, at) = (self.rows.options, self.rows.amount_at?);
+        let options = self.rows.options;
+        let at = self.rows.amount_at?;
         let value = |at| entry.values().nth(at)?.ok();
         let units = options.amount(options.pairs().nth(at)?, value(at)?).ok()?.units()?;
         // Without a mapping, the currency can be a compared field.
@@ -281,7 +283,8 @@ impl<'a> RowMatcher<'a> {
         row: Option<u32>,
         detail: &str,
     ) {
-        let (options, row) = (self.rows.options, row.and_then(|at| self.rows.row(at)));
+        let options = self.rows.options;
+        let row = row.and_then(|at| self.rows.row(at));
         let key = match (row, entry) {
             (Some(row), _) => options.shown_key(self.rows.values(row, "")),
             (None, Some(entry)) => options.shown_key(entry.values().map_while(Result::ok)),

@@ -2,10 +2,10 @@
 
 use tollbook_policy::MarkKind;
 
-use super::amounts::ExactAmount;
 use super::currencies::CurrencySource;
 use super::fields::{CallField, ColumnPair, ValueReading};
 use super::filter::FilterCondition;
+use crate::amounts::ExactAmount;
 
 /// Stands for a key, or for a key with all compared values.
 pub(super) type ValuesDigest = [u8; 16];
@@ -133,7 +133,8 @@ impl ReconcileOptions {
             .zip(values)
             .enumerate()
             .map(|(at, (pair, found))| self.normal_form((pair, at < self.keys.len()), found?));
-        let (mut known, mut fault) = (Vec::new(), None);
+        let mut known = Vec::new();
+        let mut fault = None;
         for form in forms {
             match form {
                 Ok(form) => known.push(form),

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 
 use tollbook_report::{ItemClass, PaperMoney};
 
-use super::amounts::{ExactAmount, currency_in, decimal_mark};
-use super::currencies::is_code;
 use super::filter::all_hold;
 use super::options::{FoundValue, ReconcileOptions, ValuesDigest};
-use super::sheet::{self, RowShape, SheetRow};
-use super::skipped::SkipReason;
+use super::sheet;
+use super::sheet_row::{OtherCells, RowShape, SheetRow};
+use super::skipped::RowSkip;
 use super::times;
+use crate::amounts::is_code;
+use crate::amounts::{ExactAmount, currency_in, decimal_mark};
 
 /// Joins the cells of a row.
 const SEPARATOR: char = '\u{1f}';
@@ -29,7 +30,7 @@ pub(super) enum RowState {
     Repeat(u32),
     /// It cannot be matched, for the reason in `doubt`.
     Unreadable,
-    Skipped(SkipReason),
+    Skipped(RowSkip),
     Filtered,
 }
 
@@ -38,7 +39,10 @@ pub(super) struct LedgerRow {
     pub(super) line: u32,
     /// One for each of [`ReconcileOptions::columns`].
     cells: Box<str>,
+    /// The columns that the row ends before.
+    missing: Box<[usize]>,
     pub(super) shape: RowShape,
+    pub(super) content: OtherCells,
     /// The earliest and the latest time of its call.
     pub(super) span: (u64, u64),
     pub(super) state: RowState,
@@ -88,14 +92,17 @@ impl<'o> LedgerRows<'o> {
     /// Reads a decoded file, or says what is wrong with it and which flag settles that.
     pub fn read(text: String, options: &'o ReconcileOptions) -> Result<Self, String> {
         let mut rows = Vec::new();
-        let mut add = |SheetRow { line, cells, shape }: SheetRow<'_>| {
+        let mut add = |SheetRow { line, cells, missing, shape, content }: SheetRow<'_>| {
             let cells = cells.iter().map(|cell| cell.replace(SEPARATOR, " "));
             let cells = Vec::from_iter(cells).join(SEPARATOR.encode_utf8(&mut [0])).into();
-            let (span, state) = (ANY_TIME, RowState::Free);
+            let span = ANY_TIME;
+            let state = RowState::Free;
             rows.push(LedgerRow {
                 line,
                 cells,
+                missing,
                 shape,
+                content,
                 span,
                 state,
                 doubt: None,
@@ -169,7 +176,8 @@ impl<'o> LedgerRows<'o> {
 
     /// Unless the auditor has said which columns have amounts and currencies, their cells do.
     fn find_money(&mut self) {
-        let (options, key_count) = (self.options, self.options.keys.len());
+        let options = self.options;
+        let key_count = self.options.keys.len();
         let is_mostly = |at: usize, test: &dyn Fn(&str) -> bool| {
             let sample = Vec::from_iter(self.column(at).take(SAMPLE_ROWS));
             2 * sample.iter().filter(|(_, cell)| test(cell)).count() > sample.len()
@@ -227,7 +235,8 @@ impl<'o> LedgerRows<'o> {
 
     /// A row's amount as it is compared.
     pub(super) fn money(&self, row: &LedgerRow) -> Option<PaperMoney> {
-        let (at, currency) = (self.amount_at?, self.currency(row));
+        let at = self.amount_at?;
+        let currency = self.currency(row);
         let found = self.values(row, &currency).nth(at)?;
         let units = self.options.amount(self.options.pairs().nth(at)?, found).ok()?.units()?;
         Some(PaperMoney { units, currency })
@@ -235,16 +244,34 @@ impl<'o> LedgerRows<'o> {
 
     /// Whether the filter chooses a row, or why that is unknown.
     fn is_chosen(&self, row: &LedgerRow) -> Result<bool, String> {
-        let cells = row.cells().zip(&self.marks).skip(self.options.pairs().count());
-        all_hold(self.options.row_filter.iter().zip(cells).map(|(condition, (cell, mark))| {
-            condition.holds(cell, |cell| ExactAmount::of_cell(cell, *mark)).ok_or_else(|| {
-                format!(
-                    "the filter cannot test `{}`, since `{cell}` is no plain amount; add a \
-                     condition that excludes such rows",
-                    condition.subject
-                )
+        let cells = row.cells().zip(&self.marks).enumerate().skip(self.options.pairs().count());
+        all_hold(self.options.row_filter.iter().zip(cells).map(
+            |(condition, (at, (cell, mark)))| {
+                let column = &condition.subject;
+                let unknown = |why: &str| format!("the filter cannot test `{column}`: {why}");
+                if row.missing.contains(&at) && !condition.tests_presence() {
+                    return Err(unknown("the row ends before that column"));
+                }
+                let holds = condition.holds(cell, |cell| ExactAmount::of_cell(cell, *mark));
+                holds.ok_or_else(|| match cell {
+                "" => unknown("the cell is empty; to exclude such rows, add a condition `exists`"),
+                _ => unknown(&format!(
+                    "`{cell}` is no plain amount; export it as a number, or if it is no payment, \
+                     add a condition that excludes it"
+                )),
             })
-        }))
+            },
+        ))
+    }
+
+    /// A misspelt value in a filter excludes the rows that it was meant to choose.
+    pub(super) fn unused_filter_values(&self) -> Vec<String> {
+        let conditions = self.options.row_filter.iter().zip(self.options.pairs().count()..);
+        let unused = conditions.flat_map(|(condition, at)| {
+            let unused = condition.unused_values(self.column(at).map(|(_, cell)| cell)).into_iter();
+            unused.map(|value| format!("no row has `{value}` in `{}`", condition.subject))
+        });
+        unused.collect()
     }
 
     fn span(&self, row: &LedgerRow) -> Result<(u64, u64), String> {
@@ -281,23 +308,26 @@ impl<'o> LedgerRows<'o> {
     }
 
     /// Gives a row its first state, and indexes it if a call can take it.
-    fn classify(&mut self, at: u32, skipped: Option<SkipReason>) -> Result<(), String> {
+    fn classify(&mut self, at: u32, skipped: Option<RowSkip>) -> Result<(), String> {
         let Some(row) = self.row(at) else { return Ok(()) };
-        let (line, currency) = (row.line, self.currency(row));
+        let line = row.line;
+        let currency = self.currency(row);
         let on_line = |why: String| format!("line {line}: {why}");
         if skipped.is_none() && row.cells.contains(char::REPLACEMENT_CHARACTER) {
             let why = "it is not UTF-8; give its `--encoding`, such as `windows-1252`";
             return Err(on_line(why.to_owned()));
         }
         let normal = self.options.normal_forms(self.values(row, &currency).map(Ok));
-        let (is_chosen, span) = (self.is_chosen(row), self.span(row));
+        let is_chosen = self.is_chosen(row);
+        let span = self.span(row);
         let unreadable = |why: &str| (RowState::Unreadable, Some(why.to_owned()));
         let (mut state, doubt) = match (skipped, normal.key) {
-            (Some(reason), _) if reason != SkipReason::UnprovenSum => {
+            (Some(reason @ (RowSkip::Title | RowSkip::RepeatedHeader | RowSkip::Sum)), _) => {
                 (RowState::Skipped(reason), None)
             }
             _ if is_chosen == Ok(false) => (RowState::Filtered, None),
-            (Some(_), _) => unreadable(UNPROVEN_SUM),
+            (Some(RowSkip::UnprovenSum), _) => unreadable(UNPROVEN_SUM),
+            (Some(RowSkip::DoubtfulSum), _) => unreadable(DOUBTFUL_SUM),
             _ if matches!(row.shape, RowShape::AboveHeader) => unreadable(ABOVE_HEADER),
             (None, Ok(None)) => unreadable(NO_KEY),
             (None, Err(why)) => unreadable(&format!("its key cannot be read: {why}")),
@@ -332,5 +362,7 @@ const SAMPLE_ROWS: usize = 1_000;
 const NO_KEY: &str = "the row has no key, and is no sum of other rows; if it is no payment, \
     exclude it with `rows` in a mapping";
 const UNPROVEN_SUM: &str = "it may be a sum; compare the amounts, so that it can be added up";
+const DOUBTFUL_SUM: &str = "its amount is the sum of other rows, but it could be a payment; if it \
+    is none, exclude it with `rows` in a mapping";
 const ABOVE_HEADER: &str = "it stands above the header; if it is no payment, exclude it with \
     `rows` in a mapping";

@@ -3,36 +3,15 @@
 use csv::{Reader, ReaderBuilder, StringRecord};
 
 use super::json_rows;
+use super::sheet_row::{EachRow, OtherCells, RowShape, SheetRow};
 
 /// The header must be among this many first records.
 const HEADER_RECORDS_MAX: usize = 50;
+const DELIMITERS: [u8; 4] = *b"|\t;,";
 /// Appended as the last record. An open quote swallows it.
 const END: &str = "\u{1}";
 /// How much of a skipped row the paper shows.
 const SHOWN_CHARS_MAX: usize = 120;
-
-/// What a row looks like as a whole. The text is that of its cells.
-#[derive(Debug)]
-pub(super) enum RowShape {
-    Usual,
-    /// It has only one cell with a word, in a file with several columns.
-    Lone(Box<str>),
-    /// It stands above the header, or has no letter or digit.
-    Title(Box<str>),
-    RepeatedHeader,
-    /// It stands above the header, but is as full as a row below it.
-    AboveHeader,
-}
-
-/// One row of the file.
-pub(super) struct SheetRow<'r> {
-    pub(super) line: u32,
-    /// In the chosen columns.
-    pub(super) cells: &'r [&'r str],
-    pub(super) shape: RowShape,
-}
-
-pub(super) type EachRow<'a> = &'a mut dyn FnMut(SheetRow<'_>);
 
 /// Returns whether a chosen column has a JSON number with a fraction.
 pub(super) fn read(mut text: String, columns: &[&str], each: EachRow<'_>) -> Result<bool, String> {
@@ -69,7 +48,8 @@ fn position_of(name: &str) -> Option<usize> {
 
 fn places_of(header: &StringRecord, name: &str) -> Vec<usize> {
     let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_lowercase));
-    let (cells, wanted) = (header.iter().enumerate(), words(name));
+    let cells = header.iter().enumerate();
+    let wanted = words(name);
     let named = Vec::from_iter(cells.filter(|(_, cell)| words(cell) == wanted).map(|(at, _)| at));
     let position = position_of(name).filter(|at| *at < header.len());
     if named.is_empty() { Vec::from_iter(position) } else { named }
@@ -79,8 +59,9 @@ impl SheetLayout {
     /// Takes the delimiter that gives the widest header.
     fn find(text: &str, columns: &[&str]) -> Result<Self, String> {
         let is_nameless = columns.iter().all(|name| position_of(name).is_some());
-        let (mut found, mut widest) = (Vec::new(), StringRecord::new());
-        for delimiter in *b"|\t;," {
+        let mut found = Vec::new();
+        let mut widest = StringRecord::new();
+        for delimiter in DELIMITERS {
             let records = reader(text, delimiter).into_records().take(HEADER_RECORDS_MAX);
             let records = records.map_while(Result::ok).filter(|it| it.get(0) != Some(END));
             let mut records = Vec::from_iter(records.enumerate());
@@ -112,6 +93,14 @@ impl SheetLayout {
         Ok(Self { delimiter, header: (!is_nameless).then_some((at, header)), width, places })
     }
 
+    /// Whether the record would be a whole row under another delimiter.
+    fn has_other_delimiter(&self, record: &StringRecord) -> bool {
+        let text = record.as_slice();
+        let splits =
+            |delimiter: &u8| text.split(char::from(*delimiter)).count() >= self.width.max(3);
+        text.contains(char::is_numeric) && DELIMITERS.iter().any(splits)
+    }
+
     fn shape(&self, at: usize, record: &StringRecord, cells: &[&str]) -> RowShape {
         let filled = || record.iter().map(str::trim).filter(|cell| !cell.is_empty());
         let text = || {
@@ -130,7 +119,8 @@ impl SheetLayout {
             _ if !record.as_slice().contains(char::is_alphanumeric) => RowShape::Title(text()),
             _ if self.width > 1
                 && filled().nth(1).is_none()
-                && record.as_slice().contains(char::is_alphabetic) =>
+                && record.as_slice().contains(char::is_alphabetic)
+                && !self.has_other_delimiter(record) =>
             {
                 RowShape::Lone(text())
             }
@@ -155,9 +145,12 @@ fn no_header(columns: &[&str], widest: &StringRecord) -> String {
 }
 
 fn read_csv(text: &str, layout: &SheetLayout, each: EachRow<'_>) -> Result<(), String> {
-    let (mut reader, mut record) = (reader(text, layout.delimiter), StringRecord::new());
+    let mut reader = reader(text, layout.delimiter);
+    let mut record = StringRecord::new();
     let header_at = layout.header.as_ref().map(|(at, _)| *at);
-    let (mut line, mut counted, mut width) = (1, 0, None);
+    let mut line = 1;
+    let mut counted = 0;
+    let mut width = None;
     for at in 0.. {
         if !reader.read_record(&mut record).map_err(|error| error.to_string())? {
             break;
@@ -188,7 +181,14 @@ fn read_csv(text: &str, layout: &SheetLayout, each: EachRow<'_>) -> Result<(), S
                 break;
             }
         }
-        each(SheetRow { line: u32::try_from(line).unwrap_or(u32::MAX), cells: &cells, shape });
+        let missing = layout.places.iter().enumerate().filter(|(_, at)| **at >= record.len());
+        each(SheetRow {
+            line: u32::try_from(line).unwrap_or(u32::MAX),
+            cells: &cells,
+            missing: missing.map(|(column, _)| column).collect(),
+            shape,
+            content: OtherCells::of(record.iter().map(plain)),
+        });
     }
     Err(format!("line {line}: a quote is not closed"))
 }

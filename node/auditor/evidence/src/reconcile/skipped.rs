@@ -1,19 +1,22 @@
-//! Recognises the rows that are no payments: titles, and sums. No word makes a row a sum, since a
-//! payee can have any name. It must look like a label, and add up.
+//! Recognises the rows that are no payments: titles, and sums. No word alone makes a row a sum,
+//! since a payee can have any name. Nor does its amount alone, since payments repeat. A sum must
+//! add up, and have nothing that a payment has.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::rows::{LedgerRow, LedgerRows};
-use super::sheet::RowShape;
+use super::sheet_row::{OtherCells, RowShape};
 
 /// Why a row is not matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SkipReason {
+pub(super) enum RowSkip {
     Title,
     RepeatedHeader,
     Sum,
     /// It looks like a sum, but no amounts are compared.
     UnprovenSum,
+    /// It adds up, but could as well be a payment.
+    DoubtfulSum,
 }
 
 /// The sums that a row could be. Each currency has its own, and `None` has those of all rows.
@@ -51,7 +54,9 @@ impl LedgerRows<'_> {
     }
 
     fn usual_keys(&self) -> UsualKeys {
-        let (mut rows, mut with_digit, mut have_spaces) = (0_usize, 0, false);
+        let mut rows = 0_usize;
+        let mut with_digit = 0;
+        let mut have_spaces = false;
         for row in self.rows.iter().filter(|row| matches!(row.shape, RowShape::Usual)) {
             let key = String::from_iter(self.key_texts(row));
             rows += usize::from(!key.is_empty());
@@ -77,15 +82,18 @@ impl LedgerRows<'_> {
     }
 
     /// For each row, why it is skipped.
-    pub(super) fn skipped(&self) -> Vec<Option<SkipReason>> {
-        let (usual, mut sums) = (self.usual_keys(), RunningSums::default());
+    pub(super) fn skipped(&self) -> Vec<Option<RowSkip>> {
+        let usual = self.usual_keys();
+        let mut sums = RunningSums::default();
         let is_label = Vec::from_iter(self.rows.iter().map(|row| self.is_label(row, &usual)));
         let rows = || self.rows.iter().zip(&is_label);
         let has_labels = is_label.contains(&true);
+        let mut amounts = HashSet::new();
         if has_labels {
             for money in
                 rows().filter(|(_, is_label)| !**is_label).filter_map(|(row, _)| self.booked(row))
             {
+                amounts.insert(money.units);
                 sums.update(&money.currency, |it| {
                     it.of_file = it.of_file.saturating_add(money.units);
                 });
@@ -94,16 +102,16 @@ impl LedgerRows<'_> {
         let reason = |(row, is_label): (&LedgerRow, &bool)| {
             let key = || String::from_iter(self.key_texts(row));
             match &row.shape {
-                RowShape::Title(_) => return Some(SkipReason::Title),
-                RowShape::RepeatedHeader => return Some(SkipReason::RepeatedHeader),
+                RowShape::Title(_) => return Some(RowSkip::Title),
+                RowShape::RepeatedHeader => return Some(RowSkip::RepeatedHeader),
                 RowShape::Lone(_) if self.booked(row).is_none() => {
                     let is_phrase = key().contains(char::is_whitespace) && !usual.have_spaces;
-                    return (key().is_empty() || is_phrase).then_some(SkipReason::Title);
+                    return (key().is_empty() || is_phrase).then_some(RowSkip::Title);
                 }
                 RowShape::AboveHeader | RowShape::Lone(_) | RowShape::Usual => {}
             }
             if *is_label && self.amount_at.is_none() && usual.have_digits && !key().is_empty() {
-                return Some(SkipReason::UnprovenSum);
+                return Some(RowSkip::UnprovenSum);
             }
             let money = has_labels.then(|| self.booked(row))??;
             let mut is_sum = false;
@@ -116,7 +124,15 @@ impl LedgerRows<'_> {
                 it.so_far = if is_sum { it.so_far } else { added(it.so_far) };
                 it.since_last_sum = added(it.since_last_sum).filter(|_| !is_sum);
             });
-            is_sum.then_some(SkipReason::Sum)
+            let is_clear = match row.content {
+                OtherCells::SumLabel => true,
+                // A second payment of the same amount would look like the sum of the first.
+                OtherCells::Nothing => {
+                    !key().contains(char::is_alphanumeric) && !amounts.contains(&money.units)
+                }
+                OtherCells::Details => false,
+            };
+            is_sum.then_some(if is_clear { RowSkip::Sum } else { RowSkip::DoubtfulSum })
         };
         rows().map(reason).collect()
     }

@@ -11,6 +11,7 @@ use tollbook_policy::{
 use tollbook_report::{FindingKind, FindingWeight, ItemClass, PaperFinding, WorkingPaper};
 
 use super::{CallChecker, GrantAtIndex, account_of};
+use crate::amounts::amount_of_call;
 use crate::calls::PayloadLine;
 use crate::history::ANY_SIZE;
 use crate::recheck::approvals::{ApprovalNeed, REQUEST_LIFE_US};
@@ -24,7 +25,6 @@ use crate::recheck::records::{CUT, CheckedIntent};
 use crate::recheck::report::{CallFindings, UncheckedReason, ViolationKind};
 use crate::recheck::sets::ValueStatus;
 use crate::recheck::{inputs, quotas, stack};
-use crate::reconcile::amount_of_call;
 
 const PASSED: FindingKind =
     FindingKind { weight: FindingWeight::Passed, name: "passed", label: "Calls that passed" };
@@ -126,7 +126,8 @@ impl<'a> PolicyTest<'a> {
 
     /// Gives a call of the population its class. `missing` has the bounded paths that it lacks.
     fn report(&mut self, call: &TestedCall<'_>, found: CallFindings, missing: &[&str]) {
-        let (calls, policy) = (&mut self.draft.paper.calls, self.rules.policy.own());
+        let calls = &mut self.draft.paper.calls;
+        let policy = self.rules.policy.own();
         let missing = missing.iter().filter(|path| !self.draft.population.expects_absent(path));
         let missing = missing.map(|path| {
             format!(

@@ -14,8 +14,10 @@ pub(super) fn compare(
     row: &LedgerRow,
     entry: &CallEntry,
 ) -> Option<(FindingKind, String)> {
-    let (options, currency) = (rows.options, rows.currency(row));
-    let (mut differences, mut doubts) = (Vec::new(), Vec::new());
+    let options = rows.options;
+    let currency = rows.currency(row);
+    let mut differences = Vec::new();
+    let mut doubts = Vec::new();
     if !row.may_be_of(entry.t) {
         differences.push("their times differ by more than `--within-minutes`".to_owned());
     }

@@ -7,8 +7,8 @@ use super::RowMatcher;
 use super::kinds::{DIFFERENCE, NO_CALL, SECOND_ROW, SURPLUS, UNDETERMINED};
 use crate::recheck::population::SKIPPED;
 use crate::reconcile::rows::{LedgerRow, RowState};
-use crate::reconcile::sheet::RowShape;
-use crate::reconcile::skipped::SkipReason;
+use crate::reconcile::sheet_row::RowShape;
+use crate::reconcile::skipped::RowSkip;
 
 const OUTSIDE: &str = "rows outside the period";
 const NEAR_UNREADABLE: &str = "an unreadable call of that time could match it";
@@ -18,7 +18,8 @@ impl RowMatcher<'_> {
     pub(super) fn account_for_rows(&mut self) {
         self.unreadable.sort_unstable();
         let mut accounting = self.draft.paper.rows.take().unwrap_or_default();
-        let (period, mut of_unreadable) = (self.draft.population.period(), 0);
+        let period = self.draft.population.period();
+        let mut of_unreadable = 0;
         for row in &self.rows.rows {
             let is_outside = row.span.1 < period.start || row.span.0 >= period.end;
             let mut finding = PaperFinding {
@@ -117,14 +118,14 @@ fn is_of_outside_call(state: RowState, row: &LedgerRow) -> bool {
 }
 
 /// The reason for the accounting, and the finding's text.
-fn skipped(reason: SkipReason, row: &LedgerRow) -> (&'static str, String) {
+fn skipped(reason: RowSkip, row: &LedgerRow) -> (&'static str, String) {
     const TOTALS: &str = "rows with totals or a repeated header";
     match (reason, &row.shape) {
-        (SkipReason::RepeatedHeader, _) => (TOTALS, "it repeats the header".to_owned()),
-        (SkipReason::Title, RowShape::Lone(text) | RowShape::Title(text)) => {
+        (RowSkip::RepeatedHeader, _) => (TOTALS, "it repeats the header".to_owned()),
+        (RowSkip::Title, RowShape::Lone(text) | RowShape::Title(text)) => {
             ("titles and separators", format!("a title: `{text}`"))
         }
-        (SkipReason::Sum | SkipReason::Title | SkipReason::UnprovenSum, _) => {
+        (RowSkip::Sum | RowSkip::Title | RowSkip::UnprovenSum | RowSkip::DoubtfulSum, _) => {
             let mut cells = Vec::from_iter(row.cells().filter(|cell| !cell.is_empty()));
             cells.dedup();
             (TOTALS, format!("a sum of other rows, which adds up: `{}`", cells.join(" | ")))

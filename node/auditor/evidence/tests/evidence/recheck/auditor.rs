@@ -95,10 +95,33 @@ fn cap(tool: &str, path: &str) -> String {
     format!(r#""{tool}": {{"deny_if": [{{"conditions": [{condition}]}}]}}"#)
 }
 
+fn budget(currency: &str) -> String {
+    let condition = format!(r#"{{"path": "args.currency", "op": "eq", "value": "{currency}"}}"#);
+    let limit = r#""counter": "c", "window": "day", "scope": "owner", "max": 1"#;
+    format!(r#""pay": {{"limits": [{{{limit}, "conditions": [{condition}]}}]}}"#)
+}
+
+#[test]
+fn a_fact_in_another_spelling_than_the_policys_is_an_error() {
+    let policy = r#"{"version": "1", "default": "allow", "tools": {"pay": {"deny_if": [
+        {"conditions": [{"path": "user.groups", "op": "contains", "value": "Büro"}]}]}}}"#;
+    for (user, wanted) in [
+        (r#"{"groups": ["Büro", "Sales"], "claims": {"a": ["b c"]}}"#, ""),
+        (r#"{"groups": ["büro"]}"#, "spell both alike"),
+        (r#"{"groups": ["Bu\u0308ro"]}"#, "spell both alike"),
+        (r#"{"claims": {"a": ["b "]}}"#, "has a space at one end"),
+    ] {
+        let facts = format!(r#"{{"users": {{"anna": {user}}}}}"#);
+        let error = AuditorPolicy::new(policy).unwrap().supply(&facts).err().unwrap_or_default();
+        assert!(error.contains(wanted) && error.is_empty() == wanted.is_empty(), "{error}");
+    }
+}
+
 fn duties(changed: &str) -> String {
     format!(
         r#""change": {{"mark": [{{"name": "changed", "values": ["{changed}"]}}]}},
-        "pay": {{"deny_if": [{{"marked": {{"name": "changed", "values": ["args.to"], "by": "user"}}}}]}}"#
+        "pay": {{"deny_if": [
+            {{"marked": {{"name": "changed", "values": ["args.to"], "by": "user"}}}}]}}"#
     )
 }
 
@@ -119,6 +142,9 @@ fn what_no_call_had_is_untested_unless_the_auditor_expects_that() {
         (cap("tip", "args.value"), "args.value", "passed"),
         ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "", "incomplete"),
         ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "pai", "passed"),
+        (budget("eur"), "", "passed"),
+        (budget("EUR"), "", "incomplete"),
+        (budget("EUR"), "/tools/pay/limits/c", "passed"),
         (duties("args.to"), "", "passed"),
         (duties("args.too"), "args.too", "incomplete"),
     ] {

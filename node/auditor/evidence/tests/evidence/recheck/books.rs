@@ -184,8 +184,8 @@ impl Books {
         let is_old = |it: &&Payment| it.ending != Ending::Paid || !self.is_in_period(it.hour);
         let old = self.payments.iter().filter(is_old).flat_map(|payment| payment.items.clone());
         let old = Vec::from_iter(old.filter(|item| self.has_currency(item)));
-        let old =
-            Item { hour: row.hour, ..if old.is_empty() { row.clone() } else { dice.pick(&old) } };
+        let mut old = if old.is_empty() { row.clone() } else { dice.pick(&old) };
+        old.hour = row.hour;
         let payment =
             |items, vendor| Payment { hour: row.hour, items, vendor, ending: Ending::Paid };
         let new = Item { key: 99, ..row.clone() };
@@ -264,9 +264,10 @@ impl Books {
             calls.push(json!({"path": "args.items[*].currency", "op": "eq", "value": code}));
         }
         json!({
-            "match": [{"column": "Text", "column_pattern": "INV-[0-9]+", "path": "args.items[*].ref",
-                       "kind": "text"}],
-            "compare": [{"column": "Amount", "path": "args.items[*].amount", "minor_units": "path"}],
+            "match": [{"column": "Text", "column_pattern": "INV-[0-9]+",
+                       "path": "args.items[*].ref", "kind": "text"}],
+            "compare": [{"column": "Amount", "path": "args.items[*].amount",
+                         "minor_units": "path"}],
             "currency": {"column": "Currency", "path": "args.items[*].currency"},
             "time": self.has_times.then(|| json!({"column": "Time", "within_minutes": 10})),
             "decimal": "comma", "ignore_sign": true, "rows": rows, "calls": calls,
@@ -293,7 +294,8 @@ impl Books {
 impl Payment {
     fn record(&self, log: &mut SignedLog) {
         let items = self.items.iter().map(|Item { key, amount, currency, .. }| {
-            json!({"ref": format!("inv-{key}"), "amount": amount, "currency": currency.0.to_lowercase()})
+            let code = currency.0.to_lowercase();
+            json!({"ref": format!("inv-{key}"), "amount": amount, "currency": code})
         });
         let arguments = &json!({"vendor": self.vendor, "items": Vec::from_iter(items)}).to_string();
         let is_denied = self.ending == Ending::Denied;
@@ -329,10 +331,10 @@ fn correct_books_pass_and_none_with_a_fault_does() {
             let own = faulty.plant(fault, &mut dice).then(|| faulty.export(dir.path(), &recipient));
             let papers = faulty.papers(own.as_ref().unwrap_or(&export), &key, &rule);
             let [of_ledger, of_rule] = papers.each_ref().map(|paper| paper.result().0 == "passed");
-            let has_passed = match fault {
-                Fault::OverCap | Fault::OwnVendor => of_rule,
-                Fault::ShortLog => of_ledger || of_rule,
-                _ => of_ledger,
+            let has_passed = if matches!(fault, Fault::OverCap | Fault::OwnVendor) {
+                of_rule
+            } else {
+                of_ledger || (of_rule && matches!(fault, Fault::ShortLog))
             };
             assert!(!has_passed, "seed {seed}, {fault:?}: {faulty:#?}");
             let mut all = papers.iter().flat_map(WorkingPaper::accountings);

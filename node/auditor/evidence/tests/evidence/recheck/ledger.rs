@@ -72,6 +72,11 @@ fn a_file_gives_the_same_result_however_it_was_saved_or_an_error_that_says_why()
         (b"id;amount\n7;1234,5\n8;1000\nGesamtergebnis;2.234,50", "matched 2"),
         (b"id;amount\n7;1234,5\n8;1000\nTotal;9.000,00", "matched 2, row_without_call 1"),
         (b"id;amount\n7;1234,5\n8;1000\n;9.000,00", "matched 2, undetermined 1"),
+        (b"id;amount\n7;1234,5\n;1234,5\n8;1000", "matched 2, undetermined 1"),
+        (b"id;amount\n7;1234,5\n8;1000\nCHQ;2234,5", "matched 2, undetermined 1"),
+        (b"id;amount;to\n7;1234,5;a\n8;1000;b\n;2234,5;Eve", "matched 2, undetermined 1"),
+        (b"id,amount\n7,1234.5\n8,1000\n2027-01-04;Eve;999", "matched 2, row_without_call 1"),
+        (b"id,amount\n7,1234.5\n8,1000 MIO", "matched 1, undetermined 1"),
         (b"id;amount\n7;1234,5\n8;1000\nch_9;", "matched 2, row_without_call 1"),
         (b"9;5\nid;amount\n7;1234,5\n8;1000", "matched 2, undetermined 1"),
         (b"id,amount\n7,1234.5\n8,Pending", "matched 1, undetermined 1"),
@@ -89,7 +94,8 @@ fn a_file_gives_the_same_result_however_it_was_saved_or_an_error_that_says_why()
     ] {
         let came = read(file);
         let is_error = !came.ends_with(char::is_numeric);
-        assert!(came == expected || (is_error && came.contains(expected)), "{expected}: {came}");
+        let is_right = came == expected || (is_error && came.contains(expected));
+        assert!(is_right, "{}: {expected}: {came}", file.escape_ascii());
     }
 }
 

@@ -1,13 +1,17 @@
 //! Reads amounts as ledgers and spreadsheets print them, without rounding.
 
+use tollbook_policy::ReadPath;
+use tollbook_policy::json::Value;
 use tollbook_report::PaperMoney;
 
+/// A longer text is no currency's code.
+const CODE_CHARS_MAX: usize = 5;
 const CURRENCY_SIGNS: &str = "$€£¥￥₹₽₩₺₪₴₫฿";
 
 /// A decimal number in its only form: no zeros at either end of the digits, and no sign on zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ExactAmount {
-    pub(super) is_negative: bool,
+pub(crate) struct ExactAmount {
+    pub(crate) is_negative: bool,
     digits: String,
     exponent: i64,
 }
@@ -25,11 +29,13 @@ fn is_gap(c: char) -> bool {
 fn is_currency(text: &str) -> bool {
     let code = text.trim_end_matches(|c| CURRENCY_SIGNS.contains(c));
     code.bytes().all(|byte| byte.is_ascii_uppercase())
+        // These multiply the amount.
+        && !matches!(code, "BIO" | "MIL" | "MIO" | "MLN" | "MRD" | "TSD")
         && if code == text { matches!(code.len(), 0 | 3) } else { code.len() <= 2 }
 }
 
 /// The code or the sign of the currency that an amount is printed with.
-pub(super) fn currency_in(cell: &str) -> Option<String> {
+pub(crate) fn currency_in(cell: &str) -> Option<String> {
     number_of(cell).map(|(_, _, currency)| currency)
 }
 
@@ -57,7 +63,7 @@ impl ExactAmount {
     }
 
     /// Reads a JSON number or a decimal string.
-    pub(super) fn of_call(text: &str) -> Option<Self> {
+    pub(crate) fn of_call(text: &str) -> Option<Self> {
         let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let unsigned = number.strip_prefix('-').unwrap_or(number);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
@@ -66,13 +72,13 @@ impl ExactAmount {
     }
 
     /// Divides by ten to the power of `decimals`.
-    pub(super) fn shifted(self, decimals: u8) -> Self {
+    pub(crate) fn shifted(self, decimals: u8) -> Self {
         let places = if self.digits.is_empty() { 0 } else { decimals };
         Self { exponent: self.exponent - i64::from(places), ..self }
     }
 
     /// In the units of [`PaperMoney`]. `None` if it is too large, or has too many decimals.
-    pub(super) fn units(&self) -> Option<i128> {
+    pub(crate) fn units(&self) -> Option<i128> {
         let power = u32::try_from(self.exponent + i64::from(PaperMoney::DECIMALS)).ok()?;
         let digits = if self.digits.is_empty() { 0 } else { self.digits.parse::<i128>().ok()? };
         let units = digits.checked_mul(10_i128.checked_pow(power)?)?;
@@ -80,12 +86,12 @@ impl ExactAmount {
     }
 
     /// A text that only equal amounts have.
-    pub(super) fn normal_form(&self) -> String {
+    pub(crate) fn normal_form(&self) -> String {
         format!("{}{}e{}", if self.is_negative { '-' } else { '+' }, self.digits, self.exponent)
     }
 
     /// Reads a cell whose decimal mark is `mark`.
-    pub(super) fn of_cell(cell: &str, mark: char) -> Option<Self> {
+    pub(crate) fn of_cell(cell: &str, mark: char) -> Option<Self> {
         let (is_negative, number, _) = number_of(cell)?;
         let (whole, fraction) = number.split_once(mark).unwrap_or((number, ""));
         let groups = Vec::from_iter(whole.split(|c: char| !c.is_ascii_digit()));
@@ -105,7 +111,7 @@ impl ExactAmount {
 
 /// Finds a column's decimal mark from the cells that only one mark can explain. The error has the
 /// line and the text of a cell that stays ambiguous.
-pub(super) fn decimal_mark<'c>(
+pub(crate) fn decimal_mark<'c>(
     cells: impl Iterator<Item = (u32, &'c str)>,
 ) -> Result<char, (u32, &'c str)> {
     let (mut has_dot, mut has_comma, mut ambiguous) = (None, None, None);
@@ -124,4 +130,28 @@ pub(super) fn decimal_mark<'c>(
         (None, Some(_), _) => Ok(','),
         (_, None, _) => Ok('.'),
     }
+}
+
+pub(crate) fn is_code(text: &str) -> bool {
+    text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_alphabetic())
+}
+
+pub(crate) fn normal_code(text: &str) -> String {
+    if text.chars().count() <= CODE_CHARS_MAX { text.to_uppercase() } else { String::new() }
+}
+
+/// The sum of the amounts at a path of a policy. Without a currency beside them, the path stands
+/// in for it, so that unlike amounts are never added up.
+pub(crate) fn amount_of_call(path: ReadPath<'_>, arguments: Value<'_>) -> Option<PaperMoney> {
+    let amounts = path.values(arguments).into_iter().map(|value| {
+        ExactAmount::of_call(value.as_str().as_deref().unwrap_or_else(|| value.raw()))?.units()
+    });
+    let units = amounts.reduce(|sum, more| sum?.checked_add(more?))??;
+    let (keys, _) = path.text().rsplit_once('.').unwrap_or_default();
+    let parent = keys.split('.').skip(1).try_fold(arguments, Value::get);
+    let stated = parent.into_iter().chain([arguments]).find_map(|object| {
+        ["currency", "currency_code"].into_iter().find_map(|key| object.get(key)?.as_str())
+    });
+    let code = stated.map(|code| normal_code(&code)).filter(|code| !code.is_empty());
+    Some(PaperMoney { units, currency: code.unwrap_or_else(|| format!("({})", path.text())) })
 }
