@@ -73,6 +73,30 @@ fn a_hooks_server_shows_its_hook_urls_and_raises_no_warning() {
 }
 
 #[test]
+fn a_rule_on_a_folder_covers_a_patch_after_cd_and_another_letter_case() {
+    let in_secrets =
+        json!({"path": "args.workspace_paths[*]", "op": "path_in", "value": ["secrets"]});
+    let tools = json!({"write": {"deny_if": [{"conditions": [in_secrets]}]}});
+    let fixture = ClusterFixture::of(1, "");
+    fixture.run("server add own --hooks", 0);
+    let codex = fixture.agent("own", &tools).to("hooks/codex");
+    for (cwd, folder, passes) in [
+        ("/project", "src", true),
+        ("/project", "secrets", false),
+        ("/project", "Secrets", true),
+        ("/Users/ann/project", "Secrets", false),
+    ] {
+        let command = format!("cd {folder} && apply_patch <<'E'\n*** Add File: a\n+b\nE");
+        let message = json!({
+            "hook_event_name": "PreToolUse", "session_id": cwd, "cwd": cwd, "tool_use_id": folder,
+            "tool_name": "Bash", "tool_input": {"command": command},
+        });
+        let response = message_in(&codex.send("POST", &message.to_string()));
+        assert_eq!(response == json!({}), passes, "{message}: {response}");
+    }
+}
+
+#[test]
 fn a_built_in_tool_can_be_locked_by_its_name() {
     let (fixture, agent) = with_hooks(&json!({}));
     fixture.server("shop", &[json!([tool("a", "")])]);

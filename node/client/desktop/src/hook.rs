@@ -62,8 +62,11 @@ fn read_and_relay(asked: &HookArgs, ending: &HookEnding) -> Result<HookDecision,
     let mut message = Vec::new();
     let read = io::stdin().take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
     read.map_err(|error| format!("cannot read the hook message from stdin: {error}"))?;
-    // Windows PowerShell begins what it pipes to a program with a byte order mark.
-    let text = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
+    // Windows PowerShell begins what it pipes with a byte order mark, and Cursor adds another.
+    let mut text = message.as_slice();
+    while let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
+        text = rest;
+    }
     let event = HookEvent::parse(asked.client, text).map_err(|error| error.to_string())?;
     ending.has_run.store(event.phase != HookPhase::Before, Ordering::SeqCst);
     let message = folders::added_to(asked.client, &event)?.map_or_else(|| text.into(), Vec::from);

@@ -7,13 +7,14 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-use tollbook_policy::is_windows_path;
 use tollbook_policy::json::{
     self, Json, Kind, ParseError, ProfileLimits, Value, without_lone_surrogates,
 };
 
 use crate::client::HookClient;
-use crate::tools::{APPLY_PATCH, BuiltInCall, ToolUse, patch_outline, session_directory};
+use crate::patch::{self, PlainPatch};
+use crate::platform::{HookPlatform, PLATFORM_FIELD};
+use crate::tools::{BuiltInCall, ToolUse, session_directory};
 use crate::{MAX_MESSAGE_BYTES, MAX_WORKTREES, POWERSHELL, paths};
 
 const EVENT_FIELD: &str = "hook_event_name";
@@ -65,8 +66,13 @@ pub struct HookEvent {
     /// change it, so a model cannot choose the session's workspace.
     pub cwd: Option<String>,
     client: HookClient,
+    platform: HookPlatform,
     message: Json,
     call: BuiltInCall,
+    /// Whether `call` has become the write that a shell command's patch makes.
+    is_patch_of_command: bool,
+    /// The directories that the policy names, on a file system that ignores case.
+    listed_directories: Vec<String>,
 }
 
 impl fmt::Debug for HookEvent {
@@ -102,7 +108,9 @@ impl HookEvent {
         }
         let is_known = is_after || event == client.before_event();
         let call = is_known.then(|| BuiltInCall::read(client, root)).flatten();
-        let cwd = field(WORKSPACE_FIELD).or_else(|| session_directory(client, root));
+        let platform = HookPlatform::of(root);
+        let cwd = field(WORKSPACE_FIELD).map(|cwd| paths::directory(platform, &cwd));
+        let cwd = cwd.unwrap_or_else(|| session_directory(client, root));
         Ok(Self {
             phase: if is_after {
                 HookPhase::After(status(&event, root))
@@ -111,8 +119,11 @@ impl HookEvent {
             },
             session: field("session_id").map(Cow::into_owned),
             tool_call: field("tool_use_id").map(Cow::into_owned),
-            cwd: cwd.map(|cwd| paths::directory(&cwd)).filter(|cwd| paths::is_resolved(cwd)),
+            cwd: Some(cwd).filter(|cwd| paths::is_resolved(cwd)),
             client,
+            platform,
+            is_patch_of_command: false,
+            listed_directories: Vec::new(),
             call: call.unwrap_or_else(|| BuiltInCall::unknown(client, root)),
             message,
         })
@@ -165,17 +176,53 @@ impl HookEvent {
     /// Whether this may be a patch that Codex passes to its shell tool.
     pub fn is_shell_patch(&self) -> bool {
         matches!(&self.call.usage, ToolUse::Shell(command) | ToolUse::PowerShell(command)
-            if self.client == HookClient::Codex && command.contains(APPLY_PATCH))
+            if self.client == HookClient::Codex && patch::may_be_in(command))
     }
 
-    /// For a policy that keeps written files out of payloads. Codex reports such a patch again as a
+    /// For a policy that keeps written files out of payloads. Such a patch is also evaluated as a
     /// write, whose rules see all of it.
     pub fn without_patch_text(&mut self) {
         if let ToolUse::Shell(command) | ToolUse::PowerShell(command) = &mut self.call.usage
-            && let Some(outline) = patch_outline(command)
+            && let Some(outline) = PlainPatch::of(command).map(|patch| patch.outline)
         {
             *command = outline;
         }
+    }
+
+    /// Turns a command with a patch into the write that it makes, and returns whether it did. Codex
+    /// itself reports a command that is nothing but a patch again as a write.
+    pub fn turn_into_write(&mut self) -> bool {
+        let (ToolUse::Shell(command) | ToolUse::PowerShell(command)) = &self.call.usage else {
+            return false;
+        };
+        let cwd = match PlainPatch::of(command).map(|patch| patch.folder) {
+            Some("") => return false,
+            Some(folder) if !folder.starts_with('-') => {
+                paths::resolve(self.client, &self.call.cwd, folder)
+            }
+            // Other commands can change into any directory.
+            Some(_) | None => paths::unresolved(""),
+        };
+        let files = patch::files(self.client, &cwd, command, self.message.root());
+        let Some(files) = files.filter(|_| self.is_shell_patch()) else {
+            return false;
+        };
+        self.call = BuiltInCall { usage: ToolUse::Write(files), cwd, omitted: vec!["description"] };
+        self.is_patch_of_command = true;
+        true
+    }
+
+    /// Whether this is a call with paths, on a file system that ignores their letter case.
+    pub fn has_paths_in_any_case(&self) -> bool {
+        self.platform.ignores_case()
+            && matches!(self.call.usage, ToolUse::Read(_) | ToolUse::Write(_))
+    }
+
+    /// A path that is in one of these directories but for its letter case is then listed twice.
+    pub fn list_spellings_of(&mut self, mut directories: Vec<String>) {
+        directories.sort_unstable();
+        directories.dedup();
+        self.listed_directories = directories;
     }
 
     /// The arguments that a policy sees, as a JSON object. `workspace` is the session's first
@@ -184,20 +231,14 @@ impl HookEvent {
         let workspace = workspace.filter(|workspace| paths::is_resolved(workspace));
         let worktree =
             workspace.zip(self.cwd.as_deref()).and_then(|(root, cwd)| paths::worktree(root, cwd));
-        let workspace = worktree.or(workspace);
+        let other_root = workspace.and_then(|first| self.other_root(first));
+        let workspace = other_root.as_deref().or(worktree).or(workspace);
         let mut fields = match &self.call.usage {
             ToolUse::Shell(command) | ToolUse::PowerShell(command) => {
                 vec![("command", json!(command))]
             }
             ToolUse::Read(all) | ToolUse::Write(all) => {
-                let list = |root: Option<&str>| {
-                    let paths =
-                        all.iter().map(|it| root.map_or(&**it, |root| paths::relative(it, root)));
-                    match is_windows_path(&self.call.cwd) {
-                        true => json!(paths::with_lower_case(paths)),
-                        false => json!(Vec::from_iter(paths)),
-                    }
-                };
+                let list = |root| json!(self.spellings(all, root));
                 vec![("paths", list(None)), ("workspace_paths", list(workspace))]
             }
             ToolUse::Fetch(urls) => vec![("urls", json!(urls))],
@@ -211,11 +252,53 @@ impl HookEvent {
         format!("{{{},\"input\":{}}}", fields.join(","), self.input())
     }
 
+    /// The paths, relative to `root` if they are inside, each with the spellings that rules need.
+    fn spellings(&self, all: &[String], root: Option<&str>) -> Vec<String> {
+        let given = all
+            .iter()
+            .map(|it| root.map_or(&**it, |root| paths::relative(self.platform, it, root)));
+        let mut found = match self.platform {
+            HookPlatform::Windows => paths::with_lower_case(given.clone()),
+            HookPlatform::MacOs | HookPlatform::Other => given.clone().map(str::to_owned).collect(),
+        };
+        let respelt = given.flat_map(|path| {
+            self.listed_directories.iter().filter_map(move |listed| paths::respelt(path, listed))
+        });
+        let respelt = paths::bounded(respelt.filter(|path| !found.contains(path)));
+        found.extend(respelt);
+        found
+    }
+
+    /// The further root of Cursor's workspace in which the whole call stays, if it leaves `first`.
+    fn other_root(&self, first: &str) -> Option<String> {
+        let places = match &self.call.usage {
+            ToolUse::Read(all) | ToolUse::Write(all) => all.as_slice(),
+            ToolUse::Shell(_) | ToolUse::PowerShell(_) => std::slice::from_ref(&self.call.cwd),
+            ToolUse::Fetch(_) | ToolUse::Mcp | ToolUse::McpResources(_) => return None,
+            ToolUse::Agent | ToolUse::Unknown => return None,
+        };
+        (self.client == HookClient::Cursor && !self.has_all(first, places)).then_some(())?;
+        self.folders("workspace_roots").into_iter().find(|root| self.has_all(root, places))
+    }
+
+    fn has_all(&self, root: &str, all: &[String]) -> bool {
+        all.iter().all(|path| paths::relative(self.platform, path, root) != path)
+    }
+
+    fn folders(&self, field: &str) -> Vec<String> {
+        let named = self.message.root().get(field).into_iter().flat_map(Value::elements);
+        let texts = named.take(MAX_WORKTREES).filter_map(Value::as_str);
+        let roots = texts.map(|text| paths::directory(self.platform, &text));
+        roots.filter(|root| paths::is_resolved(root)).collect()
+    }
+
     /// A 32-byte hash that is equal for the messages before and after one call.
     pub fn pairing_key(&self) -> Vec<u8> {
         let call = self.tool_call.clone().unwrap_or_else(|| self.arguments(None, None));
-        let identity = json!([self.client.name(), self.session, call]);
-        Sha256::digest(identity.to_string()).to_vec()
+        let identity = json!([self.client.name(), self.session, call]).to_string();
+        // The client reports the outcome of the command, and none of its write.
+        let suffix = if self.is_patch_of_command { "write" } else { "" };
+        Sha256::digest(identity + suffix).to_vec()
     }
 
     /// The tool's response or error as JSON text, which the strict profile may reject. It is
@@ -226,13 +309,21 @@ impl HookEvent {
         fields.into_iter().find_map(|key| root.get(key)).map_or("null", Value::raw)
     }
 
-    /// The message, with the session's directory and the repository's worktrees, unless it names
-    /// them.
-    pub fn with_folders(&self, workspace: Option<&str>, worktrees: &[String]) -> String {
+    /// The message, with the operating system, the session's directory and the repository's
+    /// worktrees, unless it names them.
+    pub fn with_machine(
+        &self,
+        system: &str,
+        workspace: Option<&str>,
+        worktrees: &[String],
+    ) -> String {
         let root = self.message.root();
         let worktrees = (!worktrees.is_empty()).then(|| json!(worktrees));
-        let added =
-            [(WORKSPACE_FIELD, workspace.map(|it| json!(it))), (WORKTREES_FIELD, worktrees)];
+        let added = [
+            (PLATFORM_FIELD, Some(json!(system))),
+            (WORKSPACE_FIELD, workspace.map(|it| json!(it))),
+            (WORKTREES_FIELD, worktrees),
+        ];
         let added = added.into_iter().filter(|(key, _)| root.get(key).is_none());
         let added = added.filter_map(|(key, value)| Some(format!(",\"{key}\":{}", value?)));
         match root.raw().strip_suffix('}').filter(|_| !root.is_empty()) {
@@ -243,10 +334,7 @@ impl HookEvent {
 
     /// The roots of the worktrees that the message names.
     pub fn worktrees(&self) -> Vec<String> {
-        let named = self.message.root().get(WORKTREES_FIELD).into_iter().flat_map(Value::elements);
-        let roots =
-            named.take(MAX_WORKTREES).filter_map(|it| Some(paths::directory(&it.as_str()?)));
-        roots.filter(|root| paths::is_resolved(root)).collect()
+        self.folders(WORKTREES_FIELD)
     }
 
     /// The first of `roots` that has all paths of a write.
@@ -254,8 +342,7 @@ impl HookEvent {
         let ToolUse::Write(written) = &self.call.usage else {
             return None;
         };
-        let has_all = |root: &&str| written.iter().all(|path| paths::relative(path, root) != path);
-        roots.iter().map(String::as_str).find(has_all)
+        roots.iter().map(String::as_str).find(|root| self.has_all(root, written))
     }
 
     /// Whether the client is known to stop this call until its user has answered a prompt.

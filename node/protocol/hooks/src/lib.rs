@@ -6,7 +6,9 @@
 mod client;
 mod event;
 mod headers;
+mod patch;
 mod paths;
+mod platform;
 mod tools;
 
 use std::time::Duration;

@@ -3,6 +3,7 @@
 use tollbook_policy::{from_windows_path, is_windows_path};
 
 use crate::client::HookClient;
+use crate::platform::{HookPlatform, without_uri_slash};
 
 /// Precedes a path whose location is unknown. It reads as a scheme, so no `path_in` accepts it. It
 /// ends in a slash, so a pattern for a file name still matches.
@@ -27,7 +28,7 @@ pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
     if client == HookClient::GeminiCli && has_percent_escape(text) {
         return unresolved(text);
     }
-    if is_windows_path(base) {
+    if is_windows_path(base) || (!is_resolved(base) && is_windows_path(without_uri_slash(text))) {
         return resolve_on_windows(base, text);
     }
     if is_ambiguous(text) {
@@ -38,14 +39,14 @@ pub(crate) fn resolve(client: HookClient, base: &str, text: &str) -> String {
     } else if is_resolved(base) {
         normalise(&format!("{base}/{text}"))
     } else if base.starts_with(UNRESOLVED) && base.len() <= MAX_PATH_BYTES {
-        format!("{base}/{text}")
+        format!("{}/{text}", base.strip_suffix('/').unwrap_or(base))
     } else {
         unresolved(text)
     }
 }
 
 fn resolve_on_windows(base: &str, text: &str) -> String {
-    let path = match from_windows_path(text) {
+    let path = match from_windows_path(without_uri_slash(text)) {
         Ok(path) if !is_ambiguous(&path) => path,
         Ok(likely) | Err(likely) => return unresolved(&likely),
     };
@@ -63,9 +64,18 @@ pub(crate) fn with_lower_case<'p>(paths: impl Iterator<Item = &'p str>) -> Vec<S
     both.flatten().collect()
 }
 
+/// The path with the spelling of a directory that it is in, if only letter case says otherwise.
+pub(crate) fn respelt(path: &str, directory: &str) -> Option<String> {
+    let count = directory.split('/').count();
+    let end = path.match_indices('/').nth(count - 1).map_or(path.len(), |(at, _)| at);
+    let (start, rest) = path.split_at_checked(end)?;
+    (start != directory && start.to_lowercase() == directory.to_lowercase())
+        .then(|| format!("{directory}{rest}"))
+}
+
 /// Normalises a working directory that the client reports, or marks it as unresolved.
-pub(crate) fn directory(text: &str) -> String {
-    if is_windows_path(text) {
+pub(crate) fn directory(platform: HookPlatform, text: &str) -> String {
+    if platform == HookPlatform::Windows || is_windows_path(text) {
         return resolve_on_windows("", text);
     }
     if text.starts_with('/') && !is_ambiguous(text) { normalise(text) } else { unresolved(text) }
@@ -102,10 +112,11 @@ fn normalise(absolute: &str) -> String {
 }
 
 /// `path` relative to `workspace` if it is inside, and otherwise unchanged.
-pub(crate) fn relative<'p>(path: &'p str, workspace: &str) -> &'p str {
+pub(crate) fn relative<'p>(platform: HookPlatform, path: &'p str, workspace: &str) -> &'p str {
     let root = workspace.trim_end_matches('/');
-    let is_root =
-        |start: &str| start == root || (is_windows_path(root) && start.eq_ignore_ascii_case(root));
+    let is_root = |start: &str| {
+        start == root || (platform.ignores_case() && start.eq_ignore_ascii_case(root))
+    };
     match path.split_at_checked(root.len()).filter(|it| is_root(it.0)).map(|(_, rest)| rest) {
         Some("" | "/") => ".",
         Some(rest) => rest.strip_prefix('/').unwrap_or(path),

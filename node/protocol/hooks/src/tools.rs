@@ -6,31 +6,8 @@ use tollbook_policy::is_windows_path;
 use tollbook_policy::json::{Kind, Value};
 
 use crate::client::HookClient;
-use crate::paths;
-
-/// The lines of a patch of Codex or Copilot CLI that name a file.
-const PATCH_HEADERS: [&str; 4] =
-    ["*** Add File:", "*** Delete File:", "*** Update File:", "*** Move to:"];
-
-/// How a command gives Codex a patch in a here-document, in which nothing is expanded.
-pub(crate) const APPLY_PATCH: &str = "apply_patch <<'";
-
-/// The command with only the headers of its patch. `None` if it does anything besides a `cd`.
-pub(crate) fn patch_outline(command: &str) -> Option<String> {
-    let (start, rest) = command.split_once(APPLY_PATCH)?;
-    if !start.is_empty() {
-        let folder = start.strip_prefix("cd ")?.strip_suffix(" && ")?;
-        folder.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)).then_some(())?;
-    }
-    let (tag, rest) = rest.split_once("'\n")?;
-    let patch = rest.trim_end_matches('\n').strip_suffix(tag)?.strip_suffix('\n')?;
-    let is_word = !tag.is_empty() && tag.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let lines = || patch.split('\n');
-    (is_word && lines().all(|line| line != tag)).then(|| {
-        let headers = Vec::from_iter(lines().filter(|line| line.trim_start().starts_with("*** ")));
-        format!("{start}{APPLY_PATCH}{tag}'\n{}\n{tag}", headers.join("\n"))
-    })
-}
+use crate::platform::HookPlatform;
+use crate::{patch, paths};
 
 /// What a call does, in the terms that a policy sees.
 pub(crate) enum ToolUse {
@@ -55,25 +32,26 @@ pub(crate) struct BuiltInCall {
     pub(crate) omitted: Vec<&'static str>,
 }
 
-/// The directory that relative paths start from.
-pub(crate) fn session_directory(client: HookClient, message: Value<'_>) -> Option<Cow<'_, str>> {
+/// The directory that relative paths start from. It is unresolved if the message has none.
+pub(crate) fn session_directory(client: HookClient, message: Value<'_>) -> String {
     let pointer = if client == HookClient::Cursor { "/workspace_roots/0" } else { "/cwd" };
-    message.pointed(pointer)?.as_str()
+    let text = message.pointed(pointer).and_then(Value::as_str).unwrap_or_default();
+    paths::directory(HookPlatform::of(message), &text)
 }
 
 impl BuiltInCall {
     pub(crate) fn unknown(client: HookClient, message: Value<'_>) -> Self {
-        let cwd = session_directory(client, message).unwrap_or_default();
-        Self { usage: ToolUse::Unknown, cwd: paths::directory(&cwd), omitted: Vec::new() }
+        let cwd = session_directory(client, message);
+        Self { usage: ToolUse::Unknown, cwd, omitted: Vec::new() }
     }
 
     /// Returns `None` for an unknown tool or an unexpected shape. Further fields are no reason for
     /// that: a model could add one to escape the tool's rules.
     pub(crate) fn read(client: HookClient, message: Value<'_>) -> Option<Self> {
         let name = message.get("tool_name")?.as_str()?;
-        let (fields, cwd) = (message.get("tool_input")?, session_directory(client, message)?);
-        let mut input =
-            ToolInput { client, fields, cwd: paths::directory(&cwd), omitted: Vec::new() };
+        let fields = message.get("tool_input")?;
+        let cwd = session_directory(client, message);
+        let mut input = ToolInput { client, fields, cwd, omitted: Vec::new() };
         let mut usage = match client {
             // Its `apply_patch` has no fields.
             HookClient::CopilotCli
@@ -90,7 +68,7 @@ impl BuiltInCall {
         }?;
         // On Windows, only Claude Code has a Bash. The others run PowerShell under the same names.
         let is_powershell = client != HookClient::ClaudeCode
-            && (is_windows_path(&cwd) || is_windows_path(&input.cwd));
+            && (HookPlatform::of(message) == HookPlatform::Windows || is_windows_path(&input.cwd));
         if let (ToolUse::Shell(command), true) = (&mut usage, is_powershell) {
             usage = ToolUse::PowerShell(std::mem::take(command));
         }
@@ -207,8 +185,12 @@ fn copilot_cli(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
         "Read" | "view" => ToolUse::Read(input.file("path")?),
         "Glob" | "glob" => input.search_in_paths("pattern")?,
         "Grep" | "grep" | "rg" => input.search_in_paths("glob")?,
-        "Write" | "Edit" | "create" | "edit" => ToolUse::Write(input.file("path")?),
+        "Write" | "Edit" | "create" | "edit" | "str_replace_editor" => {
+            ToolUse::Write(input.file("path")?)
+        }
         "WebFetch" | "web_fetch" => ToolUse::Fetch(vec![input.take("url")?.into_owned()]),
+        "WebSearch" | "web_search" => ToolUse::Fetch(Vec::new()),
+        "AskUserQuestion" | "ask_user" | "TodoWrite" | "update_todo" | "Task" => ToolUse::Agent,
         "Agent" | "task" | "read_agent" | "write_agent" | "list_agents" | "skill" => ToolUse::Agent,
         "read_bash" | "stop_bash" | "list_bash" | "tool_search" | "tool_search_tool" => {
             ToolUse::Agent
@@ -342,23 +324,8 @@ impl<'m> ToolInput<'m> {
         Some(ToolUse::Read(paths::bounded(resolved)))
     }
 
-    /// Codex accepts indented headers, so every line that looks like one counts.
-    fn patch(&self, patch: &str, message: Value<'_>) -> Option<ToolUse> {
-        let lines = || patch.lines().map(str::trim);
-        let is_remote = message.get("tool_target_is_remote").and_then(Value::as_bool) == Some(true)
-            || lines().any(|line| line.starts_with("*** Environment ID:"));
-        let files = lines()
-            .filter_map(|line| PATCH_HEADERS.iter().find_map(|header| line.strip_prefix(header)))
-            .map(|file| file.strip_prefix(' ').unwrap_or(file))
-            .map(|file| {
-                if is_remote {
-                    paths::unresolved(file)
-                } else {
-                    paths::resolve(self.client, &self.cwd, file)
-                }
-            });
-        let files = paths::bounded(files);
-        (!files.is_empty()).then_some(ToolUse::Write(files))
+    fn patch(&self, text: &str, message: Value<'_>) -> Option<ToolUse> {
+        patch::files(self.client, &self.cwd, text, message).map(ToolUse::Write)
     }
 
     /// Gemini CLI fetches `url`, or each word of `prompt` that has a scheme. The prompt stays in

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use tollbook_hooks::HookClient::{self, ClaudeCode, Codex, GeminiCli};
+use tollbook_hooks::HookClient::{self, ClaudeCode, Codex, Cursor, GeminiCli};
 use tollbook_hooks::{HookEvent, HookPhase, HookStatus, TOOLS};
 
 /// A call of `Bash` in `/w/app`, with some fields replaced.
@@ -93,11 +93,11 @@ fn powershell_is_never_read_as_bash_with_a_known_directory() {
 
 #[test]
 fn a_calls_directory_does_not_become_the_workspace() {
-    let message = event(Codex, &json!({"cwd": "/"})).with_folders(Some("/w"), &[]);
+    let message = event(Codex, &json!({"cwd": "/"})).with_machine("linux", Some("/w"), &[]);
     let relayed = HookEvent::parse(Codex, message.as_bytes()).unwrap();
     assert_eq!(relayed.cwd.as_deref(), Some("/w"));
     assert_eq!(arguments(&relayed)["cwd"], "/");
-    assert_eq!(relayed.with_folders(Some("/other"), &[]), message);
+    assert_eq!(relayed.with_machine("linux", Some("/other"), &[]), message);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn too_many_paths_end_in_an_unresolved_one() {
 
 #[test]
 fn a_changed_format_is_a_call_of_the_unknown_tool() {
-    for field in ["hook_event_name", "tool_name", "tool_input", "cwd"] {
+    for field in ["hook_event_name", "tool_name", "tool_input"] {
         let event = event(Codex, &json!({field: 7}));
         assert_eq!((event.phase, event.tool()), (HookPhase::Before, "unknown"), "{field}");
     }
@@ -220,5 +220,73 @@ fn only_a_command_that_is_nothing_but_a_patch_loses_its_text() {
         "apply_patch <<'E'; sh <<'E'\nrm a\nE'; sh <<'E".to_owned(),
     ] {
         assert_eq!(outline(&other), other);
+    }
+}
+
+/// The tool, and the paths that a policy sees in the session's first directory.
+fn seen(event: &HookEvent) -> (&'static str, Value) {
+    let mut arguments: Value = event.arguments(event.cwd.as_deref(), None).parse().unwrap();
+    (event.tool(), arguments["workspace_paths"].take())
+}
+
+#[test]
+fn cursor_keeps_its_tools_with_any_roots() {
+    for (roots, path, wanted) in [
+        (json!(["/c:/app"]), r"c:\app\a", "a"),
+        (json!(["/c:/app"]), "/c:/other/a", "/drive-c/other/a"),
+        (json!([]), "/home/ann/a", "/home/ann/a"),
+        (json!([]), r"c:\a", "/drive-c/a"),
+        (json!([]), "a", "unresolved:/a"),
+        (json!(["/one", "/two"]), "/two/a", "a"),
+        (json!(["/one", "/two"]), "/three/a", "/three/a"),
+    ] {
+        let fields = json!({
+            "cwd": null, "workspace_roots": roots, "tool_name": "Read",
+            "tool_input": {"file_path": path},
+        });
+        assert_eq!(seen(&event(Cursor, &fields)), ("read", json!([wanted])), "{fields}");
+    }
+}
+
+#[test]
+fn a_command_is_powershell_if_a_path_or_the_hook_says_windows() {
+    for (key, value, wanted) in [
+        ("workspace_roots", json!(["/c:/app"]), "powershell"),
+        ("transcript_path", json!(r"C:\a.jsonl"), "powershell"),
+        ("hook_platform", json!("windows"), "powershell"),
+        ("hook_platform", json!("macos"), "shell"),
+    ] {
+        let mut fields = json!({"cwd": null, "workspace_roots": [], "tool_name": "Shell"});
+        fields[key] = value;
+        assert_eq!(event(Cursor, &fields).tool(), wanted, "{fields}");
+    }
+}
+
+#[test]
+fn on_macos_a_path_also_has_the_spelling_of_the_policy() {
+    let input = json!({"file_path": "/users/ann/App/Secrets/A"});
+    let mut read = event(
+        ClaudeCode,
+        &json!({"cwd": "/Users/ann/app", "tool_name": "Read", "tool_input": input}),
+    );
+    assert!(read.has_paths_in_any_case());
+    read.list_spellings_of(["secrets", "Secrets", "secret", ""].map(str::to_owned).into());
+    assert_eq!(seen(&read).1, json!(["Secrets/A", "secrets/A"]));
+    assert!(!call(ClaudeCode, "Read", &input).has_paths_in_any_case());
+}
+
+#[test]
+fn a_patch_that_codex_does_not_report_again_is_a_write_too() {
+    let patch = "apply_patch <<'E'\n*** Add File: a\n+text\nE";
+    for (command, wanted) in [
+        (patch.to_owned(), None),
+        ("grep apply_patch notes".to_owned(), None),
+        (format!("cd src && {patch}"), Some("src/a")),
+        (format!("cd /etc && {patch}"), Some("/etc/a")),
+        (format!("cd \"$HOME\"; {patch}"), Some("unresolved:/a")),
+    ] {
+        let mut event = call(Codex, "Bash", &json!({"command": command}));
+        let found = event.turn_into_write().then(|| seen(&event));
+        assert_eq!(found, wanted.map(|path| ("write", json!([path]))), "{command}");
     }
 }

@@ -5,10 +5,11 @@ use std::{env, fs};
 
 use tollbook_hooks::{HookClient, HookEvent, HookPhase, MAX_WORKTREES};
 
-/// The message with the session's directory and its Git worktrees. `None` if it needs neither.
+/// The message with the operating system, the session's directory and its Git worktrees. `None` if
+/// it needs none of them.
 pub(super) fn added_to(client: HookClient, event: &HookEvent) -> Result<Option<String>, String> {
     let is_write = event.phase == HookPhase::Before && event.tool() == "write";
-    if client != HookClient::Codex && !is_write {
+    if client != HookClient::Codex && !is_write && cfg!(target_os = "linux") {
         return Ok(None);
     }
     let here = session_directory(event);
@@ -19,7 +20,7 @@ pub(super) fn added_to(client: HookClient, event: &HookEvent) -> Result<Option<S
     };
     let roots = here.as_ref().ok().filter(|_| is_write).and_then(|here| worktrees(here));
     let roots = roots.iter().flatten().map(|root| root.to_string_lossy().into_owned());
-    Ok(Some(event.with_folders(workspace.as_deref(), &Vec::from_iter(roots))))
+    Ok(Some(event.with_machine(env::consts::OS, workspace.as_deref(), &Vec::from_iter(roots))))
 }
 
 /// A client starts a hook in the session's directory. The message may spell that directory with a

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use tollbook_audit::commitment::commit;
 use tollbook_hooks::{
-    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL, RolloutStage,
-    STAGE_HEADER, UNREPORTED_HEADER,
+    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, PASS, POWERSHELL,
+    RolloutStage, STAGE_HEADER, UNREPORTED_HEADER,
 };
 use tollbook_policy::PolicyStack;
 use tollbook_state::command::{ClaimedStage, HookFact, HookFactKind, HookKey, SetHolder, Status};
@@ -59,8 +59,15 @@ pub(super) async fn handle(
                 event.without_powershell();
             }
         }
-        let request = HookRequest { gateway, grant, inbound: &inbound, client, event };
-        match (request.handle(&mut answer).await, request.event.phase) {
+        let mut request = HookRequest { gateway, grant, inbound: &inbound, client, event };
+        let mut result = request.handle(&mut answer).await;
+        if request.event.phase == HookPhase::Before
+            && result.as_ref().is_ok_and(|reply| reply.body == PASS)
+            && request.event.turn_into_write()
+        {
+            result = request.handle(&mut answer).await;
+        }
+        match (result, request.event.phase) {
             // The call has run, so a failure to record its end must not look like a denial.
             (Err(refusal), HookPhase::After(_)) => {
                 gateway.note_refusal(grant, &refusal);
@@ -96,8 +103,15 @@ pub(super) async fn release(
 }
 
 impl HookRequest<'_> {
-    async fn handle(&self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
-        let Self { gateway, grant, event, .. } = self;
+    async fn handle(&mut self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
+        if self.event.has_paths_in_any_case()
+            && let Some(stack) = self.gateway.policies.active_policy(self.grant).await?
+        {
+            let all = stack.guardrails().iter().map(|it| &it.policy).chain([stack.own()]);
+            let listed = all.flat_map(|policy| policy.listed_directories(self.event.tool()));
+            self.event.list_spellings_of(listed.collect());
+        }
+        let Self { gateway, grant, event, .. } = &*self;
         gateway.health.check_writable()?;
         let managed = self.header(MANAGED_SERVER_HEADER);
         let is_skipped = managed.is_some_and(|server| event.is_managed_mcp(server));
