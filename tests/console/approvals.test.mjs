@@ -1,8 +1,8 @@
-// What the approver of a change sees in the browser.
+// What an approver sees in the browser.
 
 import assert from "node:assert/strict";
 import { after, afterEach, test } from "node:test";
-import { audit, faults, go, launch, open, press, sees } from "./browser.mjs";
+import { audit, faults, follow, go, launch, open, press, sees, submit } from "./browser.mjs";
 import { Fixture, POLICY } from "./fixture.mjs";
 
 const [browser, fixture] = await Promise.all([launch(), new Fixture().setUp()]);
@@ -24,6 +24,22 @@ async function review(command) {
   await sees(page, "What would change");
   return page.innerText("main");
 }
+
+test("a job of 40 calls is approved on one page, but only as far as it is selected", async () => {
+  /** @type {(row: number) => Promise<string>} */
+  const close = (row) => fixture.call("close_account", { account: `row${row}` });
+  for (let row = 0; row < 40; row++) assert.match(await close(row), /APPROVAL NEEDED/);
+  await go(page, "approvals");
+  await follow(page, "Review all pending calls");
+  await sees(page, "40 calls wait for your decision");
+  await audit(page);
+  await page.getByLabel("Select all").check();
+  await page.locator("main section", { hasText: '"row7"' }).getByRole("checkbox").uncheck();
+  await submit(page, "Approve selected");
+  await sees(page, "39 calls approved.");
+  assert.match(await close(7), /APPROVAL NEEDED/);
+  assert.match(await close(8), /Done/);
+});
 
 test("a plan shows the policies that it adds or gives to a grant", async () => {
   const value = `${"x".repeat(300)}  <b>last</b>`;

@@ -235,8 +235,10 @@ pub const TOOL_HASHES: usize = 64;
 pub const REQUESTS: usize = 131_072;
 /// Total bytes of the encrypted arguments in approval requests.
 pub const REQUESTS_BYTES: usize = 256 << 20;
-/// Pending approval requests of one grant.
-pub const WAITING_PER_GRANT: usize = 32;
+/// Pending approval requests of one grant. One page of the console shows this many.
+pub const WAITING_PER_GRANT: usize = 64;
+/// The same, below cluster version 29.
+pub const EARLIER_WAITING_PER_GRANT: usize = 32;
 /// Bytes of the arguments of a call that is to be approved, however high the capture limit is.
 pub const APPROVAL_BYTES: usize = 4 << 20;
 /// Bytes of the encrypted arguments in the pending requests of one grant.

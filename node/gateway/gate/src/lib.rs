@@ -24,6 +24,7 @@ pub mod inventory;
 pub mod issuers;
 pub mod known;
 pub mod limits;
+mod listed_tool;
 pub mod listen;
 mod locks;
 pub mod maintenance;

@@ -2,6 +2,7 @@
 
 import { dialogButton, flags, leave, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
+import { reviewAll } from "./approve-all.js";
 import { callTable, findCalls } from "./calls.js";
 import { differenceList } from "./differences.js";
 import {
@@ -55,10 +56,22 @@ const VIEWS = [
  * @type {Map<string, Promise<Api["AskedCallInFull"]>>} */
 const disclosed = new Map();
 
+/** @type {(me: Viewer, asked: Api["AskedCall"]) => boolean | undefined} */
+const mayOpen = (me, { change, server }) =>
+  may(me, "approver") || (!change && me.onlyServers?.includes(server));
+
+/** @type {(me: Viewer, asked: Api["AskedCall"]) => boolean | undefined} */
+const awaitsVoteOf = (me, asked) =>
+  (me.is_person || me.is_dev) &&
+  mayOpen(me, asked) &&
+  asked.owner?.toLowerCase() !== me.name.toLowerCase() &&
+  !asked.approvers.includes(me.name);
+
 /** @type {Page} */
 export async function page({ query, me, signal }) {
   const { id, view } = query;
   if (view === "history") return history(signal);
+  if (view === "all") return reviewAll(query, (asked) => awaitsVoteOf(me, asked));
   if (!id) return list(query, me);
   const asked = await api(path("approvals", id));
   const { change, status, owner, approvers, grant } = asked;
@@ -207,8 +220,8 @@ function decision(asked, me) {
 async function list(query, me) {
   const found = await api(address("approvals", { ...pageOf(query), pending: true }));
   /** @type {(asked: Api["AskedCall"]) => boolean | undefined} */
-  const decides = ({ change, server }) =>
-    may(me, "approver") || (!change && me.onlyServers?.includes(server));
+  const decides = (asked) => mayOpen(me, asked);
+  const calls = found.items.filter((asked) => !asked.change && awaitsVoteOf(me, asked));
   /** @type {(asked: Api["AskedCall"]) => string} */
   const what = ({ change, tool }) => change ?? tool;
   for (const call of disclosed.keys())
@@ -247,6 +260,7 @@ async function list(query, me) {
       `${counted(found.total ?? 0, "request is", "requests are")} pending approval.`,
     ),
     tabs("Pending", VIEWS),
+    calls.length > 1 && line(link("Review all pending calls", "approvals", { view: "all" })),
     panel(paged("approvals", query, found, table)),
   ];
 }

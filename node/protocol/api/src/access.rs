@@ -42,6 +42,9 @@ pub struct ApprovalReason {
     /// Also adds the call's new values to its user's sets of known values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
+    /// The request's `call` as you saw it. If the request is now about another, it is not approved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call: Option<String>,
 }
 
 /// A user who has a grant, a credential, a role or an SSO account.

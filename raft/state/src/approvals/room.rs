@@ -36,6 +36,15 @@ impl State {
         room.saturating_sub(reserved)
     }
 
+    /// The most approval requests that one grant can have pending.
+    #[must_use]
+    pub fn waiting_per_grant(&self) -> usize {
+        match self.version() >= RELEASE_1_2 {
+            true => limits::WAITING_PER_GRANT,
+            false => limits::EARLIER_WAITING_PER_GRANT,
+        }
+    }
+
     /// The IDs of the requests that must go to make room for a new one with these encrypted parts.
     /// `None` if no room can be made.
     pub(crate) fn displaced_by(&self, grant: GrantId, parts: &[Vec<u8>]) -> Option<Vec<String>> {
@@ -49,7 +58,7 @@ impl State {
             (waiting.len(), self.tools.request_bytes, Vec::new());
         waiting.retain(|request| request.approvers.is_empty() && self.version() >= RELEASE_1_1);
         let mut oldest = waiting.into_iter();
-        while count >= limits::WAITING_PER_GRANT || bytes > limits::GRANT_REQUESTS_BYTES {
+        while count >= self.waiting_per_grant() || bytes > limits::GRANT_REQUESTS_BYTES {
             let request = oldest.next()?;
             count = count.saturating_sub(1);
             bytes = bytes.saturating_sub(request.bytes());
@@ -71,7 +80,7 @@ impl State {
             let void = self.requests_of(request.grant).filter(is_void);
             let mut void = Vec::from_iter(void.map(|it| (it.asked, it.id.clone())));
             void.sort_unstable();
-            for (_, id) in void.into_iter().rev().skip(limits::WAITING_PER_GRANT) {
+            for (_, id) in void.into_iter().rev().skip(self.waiting_per_grant()) {
                 self.request_remove(entry, id);
             }
             let displaced =

@@ -11,7 +11,7 @@ use tollbook_base::clock::Moment;
 use tollbook_mcp::list::ListEntry;
 use tollbook_policy::PolicyStack;
 
-use crate::inventory::ListedTool;
+use crate::listed_tool::ListedTool;
 use crate::sessions::list_store::ToolText;
 
 /// Above this size, all entries of a cache are prepared again.

@@ -120,7 +120,7 @@ pub(crate) async fn give(
     State(context): State<Arc<AdminContext>>,
     Extension(staff): Extension<Option<RoleAssignment>>,
     Path(id): Path<String>,
-    OptionalBody(ApprovalReason { reason, remember }): OptionalBody<ApprovalReason>,
+    OptionalBody(ApprovalReason { reason, remember, call }): OptionalBody<ApprovalReason>,
 ) -> Result<Response, AdminApiError> {
     let reason = reason.filter(|reason| !reason.is_empty());
     reason.as_deref().map_or(Ok(()), checks::reason)?;
@@ -128,6 +128,11 @@ pub(crate) async fn give(
         return Err(AdminApiError::Query {
             reason: "a change has no values to remember; approve it without `remember`".to_owned(),
         });
+    }
+    if let Some(call) = call
+        && call != uuid::Uuid::from_bytes(find(&context, &id).await?.call.0).to_string()
+    {
+        return Err(AdminApiError::RequestUnknown);
     }
     decide(&context, staff, &id, Ok(reason), remember).await
 }

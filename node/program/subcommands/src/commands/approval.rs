@@ -95,7 +95,7 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
             let request: AskedCall = node.client()?.send(
                 Method::POST,
                 &["approvals", &id, "give"],
-                &ApprovalReason { reason, remember },
+                &ApprovalReason { reason, remember, call: None },
             )?;
             out::object(output, &request, &rows(&request))?;
             for warning in request.remembered.iter().flat_map(|it| &it.warnings) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tollbook_state::command::split_row;
 use tollbook_state::command::{CallId, Cause, NotCaptured, OwnerProof};
-use tollbook_state::limits::{GRANT_REQUESTS_BYTES, WAITING_PER_GRANT};
+use tollbook_state::limits::GRANT_REQUESTS_BYTES;
 use tollbook_state::{ApprovalRequest, Bound, Denial, DeniedBy, ElementResult, State};
 
 use super::{AdmissionError, Ledger};
@@ -144,7 +144,8 @@ fn reached_limit(state: &State, denial: &Denial) -> Option<String> {
             state.limit(Bound::RequestsBytes).to_string()
         }
         "too_many" => format!(
-            "{WAITING_PER_GRANT} pending requests or {GRANT_REQUESTS_BYTES} bytes of one grant"
+            "{} pending requests or {GRANT_REQUESTS_BYTES} bytes of one grant",
+            state.waiting_per_grant()
         ),
         _ => return None,
     };

@@ -1,0 +1,108 @@
+// The view of Approvals in which an approver decides on several pending calls at once. Each
+// decision is a request of its own, and has its own audit record.
+
+import { dialogButton, refresh } from "./actions.js";
+import { api, ifMissing, path } from "./api.js";
+import { address, box, checkbox, counted, el, field, foreign, line, link, prose } from "./dom.js";
+import { panel, title } from "./layout.js";
+import { argumentList, newValues, reasons } from "./new-values.js";
+
+/** As many as one grant can have pending. */
+const CALLS_MAX = 64;
+const LISTED_MAX = 1000;
+
+/** @typedef {Api["AskedCallInFull"]} PendingCall */
+
+/** Sends one decision for each call, and says which of them failed.
+ * @type {(calls: PendingCall[], verb: string, send: (call: PendingCall) => Promise<Api["AskedCall"]>) => Promise<undefined>} */
+async function decideEach(calls, verb, send) {
+  /** @type {Child[]} */
+  const failures = [];
+  let waiting = 0;
+  for (const call of calls)
+    await send(call).then(
+      ({ status }) => (waiting += Number(status === "waiting")),
+      ({ message }) => failures.push(box("", `Request ${call.id} is not decided: `, prose(message))),
+    );
+  return refresh(
+    [
+      `${counted(calls.length - failures.length, "call")} ${verb}.`,
+      waiting > 0 && ` ${counted(waiting, "needs", "need")} another approval.`,
+      failures,
+    ],
+    failures.length || waiting ? "unsure" : "allow",
+  );
+}
+
+/** @type {(selected: () => PendingCall[]) => Child} */
+function decisions(selected) {
+  const chosen = () => {
+    if (!selected().length) throw new Error("Select at least one call.");
+    return selected();
+  };
+  const approve = dialogButton("Approve selected", "primary", () => ({
+    label: `Approve ${counted(selected().length, "call")} once`,
+    fields: field("Comment (optional)", { name: "reason" }),
+    run: async ({ reason }) =>
+      decideEach(chosen(), "approved", ({ id, call }) =>
+        api(path("approvals", id, "give"), { body: { reason, call } }),
+      ),
+  }));
+  const reject = dialogButton("Reject selected", "danger", () => ({
+    label: `Reject ${counted(selected().length, "call")}`,
+    fields: field("Reason", { name: "reason", required: true }),
+    run: async ({ reason }) =>
+      decideEach(chosen(), "rejected", ({ id }) =>
+        api(path("approvals", id, "refuse"), { body: { reason } }),
+      ),
+  }));
+  return box("bar decision", approve, reject);
+}
+
+/** `decides` says whether the viewer can decide on a request.
+ * @type {(query: View["query"], decides: (asked: Api["AskedCall"]) => unknown) => Promise<Child[]>} */
+export async function reviewAll({ user }, decides) {
+  const found = await api(address("approvals", { pending: true, limit: LISTED_MAX }));
+  const pending = found.items.filter(
+    (asked) => !asked.change && decides(asked) && (!user || (asked.owner ?? asked.grant) === user),
+  );
+  pending.sort((one, two) => one.asked.localeCompare(two.asked));
+  const shown = await Promise.all(
+    pending.slice(0, CALLS_MAX).map(({ id }) => api(path("approvals", id)).catch(ifMissing)),
+  );
+  const calls = shown.flatMap((asked) => (asked?.status === "waiting" ? [asked] : []));
+  // Nothing is selected at first, because an injected call can be among the honest ones.
+  const marks = calls.map(() => el("input", { type: "checkbox" }));
+  const selectAll = checkbox("Select all", {
+    onchange: ({ target }) => {
+      for (const mark of marks) mark.checked = target instanceof HTMLInputElement && target.checked;
+    },
+  });
+  const users = [...new Set(pending.map(({ owner, grant }) => owner ?? grant))];
+  return [
+    title("Review pending calls", [
+      `${counted(pending.length, "call waits", "calls wait")} for your decision, which covers only those that you select.`,
+      pending.length > CALLS_MAX && ` These are the oldest ${CALLS_MAX}.`,
+    ]),
+    users.length > 1 &&
+      line(
+        "Show only: ",
+        users.map((name) => [link(foreign(name), "approvals", { view: "all", user: name }), " "]),
+      ),
+    calls.map((asked, at) =>
+      panel(
+        el(
+          "label",
+          { className: "check" },
+          marks[at],
+          el("strong", {}, el("bdi", {}, foreign(asked.tool)), ` on ${asked.server}`),
+        ),
+        box("faint", "For ", foreign(asked.owner ?? asked.grant), reasons(asked)),
+        newValues(asked),
+        argumentList(asked),
+        line(link("Show the whole request", "approvals", { id: asked.id })),
+      ),
+    ),
+    calls.length > 0 && [selectAll, decisions(() => calls.filter((_, at) => marks[at].checked))],
+  ];
+}
