@@ -15,7 +15,7 @@ import {
   prose,
   section,
 } from "./dom.js";
-import { factsForm, factsOf } from "./facts-form.js";
+import { factsForm, factsOf, roleNames } from "./facts-form.js";
 import { grantFields, grantWords, issueGrant } from "./grant-form.js";
 import { notice, title } from "./layout.js";
 import { classBadges } from "./server.js";
@@ -153,6 +153,7 @@ async function policyStep(query) {
       ),
     factsForm(query, found.facts),
     found.trade_offs?.map((text) => notice("unsure", prose(text))),
+    found.warnings?.map((text) => notice("deny", "Warning: ", prose(text), ".")),
     !!found.unrecognised?.length &&
       notice(
         "unsure",
@@ -169,6 +170,7 @@ async function policyStep(query) {
             "Decision",
             ({ treatment, unless }) => TREATMENTS[treatment] + (unless ? `, unless ${unless}` : ""),
           ],
+          ["Roles of arguments", ({ roles }) => roleNames(roles).join(" ")],
           ["Limit", ({ limit }) => limit],
           ["Why", ({ why }) => why, ({ why }) => prose(why)],
         ],

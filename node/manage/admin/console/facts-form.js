@@ -8,10 +8,13 @@ import { parseExactly } from "./json.js";
 const FIELDS = {
   domains: ["Your domains", "example.com, example.org"],
   work_folders: ["Work folders on the server", "/srv/work"],
+  base_folder: ["Base of relative paths", "/srv/work"],
   max_amount: ["Largest amount without approval", "100"],
   daily_budget: ["Daily budget of each user", "500"],
+  currency: ["Currency of these amounts", "EUR"],
   costs: ["Amounts of tools that name none", "book_room=80"],
-  classes: ["Corrected classes", "hand_over=write, export=read+private"],
+  classes: ["Corrected classes", "hand_over=write, export=read+send"],
+  roles: ["Corrected roles of arguments", "pay=money:total, copy=written:from+to"],
 };
 
 /** @type {(text?: string) => string[]} */
@@ -35,6 +38,23 @@ const pairs = (text, read) =>
     }),
   );
 
+/** @type {(text?: string) => Record<string, Record<string, string[]>>} */
+function roles(text) {
+  /** @type {Map<string, Record<string, string[]>>} */
+  const all = new Map();
+  for (const item of items(text)) {
+    const [, tool, role, names] = /^(.+?)\s*=\s*(\w+)\s*:(.*)$/.exec(item) ?? [];
+    if (!tool) throw new Error(`"${item}" names no role. Write it as TOOL=ROLE:ARGUMENT.`);
+    all.set(tool, { ...all.get(tool), [role]: items(names.replaceAll("+", ",")) });
+  }
+  return Object.fromEntries(all);
+}
+
+/** One text for each role, such as `money:total`.
+ * @type {(roles?: Record<string, string[] | undefined>) => string[]} */
+export const roleNames = (ofTool = {}) =>
+  Object.entries(ofTool).map(([role, names = []]) => `${role}:${names.join("+")}`);
+
 /** The parameters of a recommendation. A submitted form replaces the facts that were kept.
  * @type {(query: View["query"]) => {facts?: string, forget_facts?: boolean}} */
 export function factsOf(query) {
@@ -42,6 +62,9 @@ export function factsOf(query) {
   const facts = {
     domains: items(query.domains),
     work_folders: items(query.work_folders),
+    base_folder: query.base_folder?.trim() || undefined,
+    currency: query.currency?.trim() || undefined,
+    roles: roles(query.roles),
     max_amount: amount(query.max_amount),
     daily_budget: amount(query.daily_budget),
     costs: pairs(query.costs, amount),
@@ -54,7 +77,10 @@ export function factsOf(query) {
 function typed(value = "") {
   if (Array.isArray(value)) return value.join(", ");
   if (typeof value !== "object" || !value) return String(value ?? "");
-  const entries = Object.entries(value).map(([tool, one]) => `${tool}=${[one].flat().join("+")}`);
+  const entries = Object.entries(value).flatMap(([tool, one]) => {
+    const isRoles = one?.constructor === Object;
+    return (isRoles ? roleNames(one) : [[one].flat().join("+")]).map((text) => `${tool}=${text}`);
+  });
   return entries.join(", ");
 }
 

@@ -21,6 +21,7 @@ export async function page({ query: { name, user, grant }, me }) {
   const holder = { user, grant };
   const { sets, supplied_percent } = await api(address("sets", holder));
   const [maySee, mayChange] = [may(me, "approver"), may(me, "administrator")];
+  const uses = sets.find((set) => set.name === name)?.used_for ?? [];
   return [
     title(
       user || grant ? ["Known values of ", foreign(user || grant)] : "Shared known values",
@@ -48,6 +49,7 @@ export async function page({ query: { name, user, grant }, me }) {
             (set) => set.name,
             (set) => (maySee ? link(set.name, "sets", { ...holder, name: set.name }) : set.name),
           ],
+          ["Used for", ({ used_for = [] }) => used_for.join(", ")],
           ["Kind", ({ kinds }) => kinds.join(", ")],
           ["Values", ({ count }) => count],
           ["Policies", ({ policies }) => policies.join(", ") || "None"],
@@ -55,16 +57,17 @@ export async function page({ query: { name, user, grant }, me }) {
         "No sets yet.",
       ),
     ),
-    name && maySee && (await valueCard(holder, name, mayChange)),
+    name && maySee && (await valueCard(holder, name, mayChange, uses)),
   ];
 }
 
-/** @type {(holder: Holder, name: string, mayChange: boolean) => Promise<Child>} */
-async function valueCard(holder, name, mayChange) {
+/** @type {(holder: Holder, name: string, mayChange: boolean, uses: string[]) => Promise<Child>} */
+async function valueCard(holder, name, mayChange, uses) {
   const set = await api(address(path("sets", name), holder)).catch(ifMissing);
   return card(
     `Values of ${name}`,
     null,
+    uses.length > 0 && line("These values are known for ", foreign(uses.join(", ")), "."),
     dataTable(
       set?.values ?? [],
       [

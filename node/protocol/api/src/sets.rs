@@ -29,6 +29,9 @@ pub struct SetSummary {
     pub count: usize,
     /// The policies that declare it, themselves or in their shadows.
     pub policies: Vec<String>,
+    /// The arguments whose values those policies look up in it, such as `to of send_mail`.
+    #[serde(default)]
+    pub used_for: Vec<String>,
 }
 
 /// A set with its values.

@@ -6,8 +6,10 @@
 mod action;
 mod arguments;
 mod audience;
+mod declared;
 mod description;
 mod destinations;
+mod guesses;
 mod name;
 mod results;
 mod selection;
@@ -22,12 +24,15 @@ use serde::{Deserialize, Serialize};
 
 use self::action::ActionSource;
 use self::arguments::ToolArguments;
-pub(crate) use self::destinations::{ArgumentRole, Destinations, is_recipient};
+pub(crate) use self::declared::DeclaredArgument;
+pub(crate) use self::destinations::{DestinationCheck, Destinations, is_recipient};
+pub(crate) use self::guesses::dialects;
 pub use self::selection::selects_context;
-pub(crate) use self::subjects::{RunArgument, RunLanguage, ToolSubjects};
+pub(crate) use self::subjects::{RunArgument, ToolSubjects};
 use self::vocabulary as known;
 pub(crate) use self::words::SplitWords;
 use crate::labels::{PRIVATE, SENSITIVE, UNTRUSTED};
+use crate::roles::ArgumentRole;
 use crate::tools::DescribedTool;
 
 /// What a tool can do. Every tool has either `read` or `write`.
@@ -53,6 +58,20 @@ pub enum ToolClass {
 }
 
 impl ToolClass {
+    /// The class of a tool that has an argument with this role.
+    pub(crate) const fn of_role(role: ArgumentRole) -> Self {
+        match role {
+            ArgumentRole::Money | ArgumentRole::Currency => Self::Money,
+            ArgumentRole::Written | ArgumentRole::Edited => Self::Destroy,
+            ArgumentRole::Uploaded | ArgumentRole::Recipient => Self::Send,
+            ArgumentRole::Shell
+            | ArgumentRole::Sql
+            | ArgumentRole::Postgres
+            | ArgumentRole::Mysql
+            | ArgumentRole::Sqlite => Self::Execute,
+        }
+    }
+
     /// Its name in output.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -178,6 +197,9 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
     arguments.effects(&name, &sentences, &mut found);
     if found.is(ToolClass::Write) {
         audience::effects(&arguments, &sentences, &mut found);
+        if let Some(path) = guesses::uploaded(tool, &declared::arguments(tool)).first() {
+            found.add(ToolClass::Send, &format!("it uploads the file at `{path}`"));
+        }
     }
     results::label(tool, (&name, &sentences), arguments.url().is_some(), &mut found);
     found

@@ -54,6 +54,13 @@ pub(crate) fn set(object: &mut Value, key: &str, value: impl Into<Value>) {
     }
 }
 
+/// An argument's path as a message can have it.
+pub(crate) fn argument_name(path: &str) -> String {
+    let name = path.strip_prefix("args.").unwrap_or(path).chars();
+    name.map(|c| if c.is_alphanumeric() || c.is_ascii_graphic() || c == ' ' { c } else { '?' })
+        .collect()
+}
+
 /// The path of a field of the object at `parent`.
 pub(crate) fn field_path(parent: &str, key: &str) -> String {
     let is_bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');

@@ -8,6 +8,7 @@ use serde_json::{Number, Value};
 use thiserror::Error;
 
 use crate::classify::{ClassifiedTool, ToolClass};
+use crate::roles::ToolRoles;
 
 /// The decimal places that amounts may have.
 pub(crate) const DECIMALS: u8 = 6;
@@ -25,24 +26,33 @@ pub struct OperatorFacts {
     /// Absolute paths on the server. Files below them can be changed and deleted without approval.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub work_folders: BTreeSet<String>,
+    /// The folder from which the server resolves relative paths.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base_folder: Option<String>,
     /// The largest amount of one call that needs no approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_amount: Option<Number>,
     /// The sum of a user's amounts in one day that needs no approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub daily_budget: Option<Number>,
+    /// The currency of those amounts, such as `EUR`. Calls in another one need approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub currency: Option<String>,
     /// For tools that move money without naming an amount: what a call counts as.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub costs: BTreeMap<String, Number>,
     /// Classes that replace those of these tools.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub classes: BTreeMap<String, BTreeSet<ToolClass>>,
+    /// Roles that replace the guesses for these tools. An empty list of arguments removes a role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub roles: BTreeMap<String, ToolRoles>,
 }
 
 /// Why facts cannot be used.
 #[derive(Debug, Error)]
 #[error("{0}")]
-pub struct InvalidFacts(String);
+pub struct InvalidFacts(pub(crate) String);
 
 impl OperatorFacts {
     /// Reads JSON with facts, or a policy that was generated with some.
@@ -67,15 +77,21 @@ impl OperatorFacts {
         Self::deserialize(generated?.get("facts")?).ok()
     }
 
-    /// Adds newer facts. Their numbers and classes replace these.
+    /// Adds newer facts. Their numbers, classes and roles replace these.
     pub fn add(&mut self, newer: Self) {
-        let Self { domains, work_folders, max_amount, daily_budget, costs, classes } = newer;
-        self.domains.extend(domains);
-        self.work_folders.extend(work_folders);
-        self.max_amount = max_amount.or_else(|| self.max_amount.take());
-        self.daily_budget = daily_budget.or_else(|| self.daily_budget.take());
-        self.costs.extend(costs);
-        self.classes.extend(classes);
+        self.domains.extend(newer.domains);
+        self.work_folders.extend(newer.work_folders);
+        self.base_folder = newer.base_folder.or_else(|| self.base_folder.take());
+        self.max_amount = newer.max_amount.or_else(|| self.max_amount.take());
+        self.daily_budget = newer.daily_budget.or_else(|| self.daily_budget.take());
+        self.currency = newer.currency.or_else(|| self.currency.take());
+        self.costs.extend(newer.costs);
+        self.classes.extend(newer.classes);
+        for (tool, roles) in newer.roles {
+            let kept = self.roles.entry(tool).or_default();
+            kept.retain(|role, _| !role.is_run() || !roles.keys().any(|it| it.is_run()));
+            kept.extend(roles);
+        }
     }
 
     /// Brings the facts into their usual spelling, and checks them.
@@ -84,11 +100,13 @@ impl OperatorFacts {
         let domains =
             self.domains.iter().map(|it| it.trim().trim_start_matches('@').to_lowercase());
         self.domains = domains.collect();
-        let folders = self.work_folders.iter().map(|it| match it.trim_end_matches('/') {
-            "" => it.clone(),
+        let trimmed = |text: &String| match text.trim_end_matches('/') {
+            "" => text.clone(),
             folder => folder.to_owned(),
-        });
-        self.work_folders = folders.collect();
+        };
+        self.work_folders = self.work_folders.iter().map(trimmed).collect();
+        self.base_folder = self.base_folder.as_ref().map(trimmed);
+        self.currency = self.currency.map(|code| code.trim().to_ascii_uppercase());
         if self.domains.len().max(self.work_folders.len()) > LISTED_MAX {
             return fail(format!("give at most {LISTED_MAX} domains, and as many work folders"));
         }
@@ -99,6 +117,17 @@ impl OperatorFacts {
             let form = "an absolute path below `/`, without `.` or `..`, such as `/srv/work`";
             return fail(format!("{folder:?} is not a work folder; give {form}"));
         }
+        if let Some(base) = &self.base_folder
+            && (self.work_folders.is_empty() || !(base == "/" || is_folder(base)))
+        {
+            return fail(format!(
+                "the base folder {base:?} needs a work folder, and must be absolute"
+            ));
+        }
+        let is_code = |it: &str| it.len() == 3 && it.bytes().all(|it| it.is_ascii_uppercase());
+        if let Some(code) = self.currency.as_ref().filter(|it| !is_code(it)) {
+            return fail(format!("{code:?} is not a currency's code; write one such as `EUR`"));
+        }
         let mut amounts =
             self.max_amount.iter().chain(&self.daily_budget).chain(self.costs.values());
         if let Some(amount) =
@@ -107,7 +136,7 @@ impl OperatorFacts {
             return fail(format!("the amount {amount} is not above 0 and at most {AMOUNT_MAX}"));
         }
         if self.max_amount.is_some() != self.daily_budget.is_some()
-            || (self.max_amount.is_none() && !self.costs.is_empty())
+            || (self.max_amount.is_none() && (!self.costs.is_empty() || self.currency.is_some()))
         {
             return fail("for money, give both `max_amount` and `daily_budget`".to_owned());
         }
@@ -135,52 +164,17 @@ impl OperatorFacts {
         true
     }
 
-    /// One sentence for each fact, with the protection that it gives up.
-    pub(crate) fn trade_offs(
-        &self,
-        read_only: bool,
-        has_tool: impl Fn(&str) -> bool,
-    ) -> Vec<String> {
-        let list =
-            |all: &BTreeSet<String>| Vec::from_iter(all.iter().map(String::as_str)).join(", ");
-        let mut all = Vec::new();
-        if !self.domains.is_empty() {
-            all.push(format!(
-                "Addresses and sites of {} need no approval. A hijacked agent can mislead a \
-                 colleague, give them access, or send data to an attacker's account there.",
-                list(&self.domains)
-            ));
+    /// The work folders, and the relative paths that lead into them from the base folder.
+    pub(crate) fn writable_paths(&self) -> BTreeSet<&str> {
+        fn below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
+            let rest = path.strip_prefix(folder.trim_end_matches('/'))?;
+            rest.strip_prefix('/').or_else(|| rest.is_empty().then_some("."))
         }
-        if !self.work_folders.is_empty() && !read_only {
-            all.push(format!(
-                "Files in {} can be overwritten and deleted without approval, also whole \
-                 folders with their repositories. Keep a copy, and let no link lead out of them.",
-                list(&self.work_folders)
-            ));
-        }
-        let money = self.max_amount.as_ref().zip(self.daily_budget.as_ref());
-        if let Some((amount, budget)) = money.filter(|_| !read_only) {
-            all.push(format!(
-                "Amounts up to {amount} need no approval, until a user has spent {budget} in a UTC \
-                 day. A hijacked agent can spend that much each day. All currencies and units \
-                 count alike."
-            ));
-        }
-        for (tool, cost) in self.costs.iter().filter(|(tool, _)| has_tool(tool)) {
-            all.push(format!(
-                "Unless it names an amount, a call of `{tool}` counts as {cost}, whatever it \
-                 really moves or ends."
-            ));
-        }
-        for (tool, _) in self.classes.iter().filter(|(tool, _)| has_tool(tool)) {
-            all.push(format!("`{tool}` has your classes, even if its definition changes."));
-        }
-        let named = self.costs.keys().chain(self.classes.keys());
-        let absent = BTreeSet::from_iter(named.filter(|tool| !has_tool(tool)).cloned());
-        if !absent.is_empty() {
-            all.push(format!("The facts name tools that this server lacks: {}.", list(&absent)));
-        }
-        all
+        let relative = self.work_folders.iter().filter_map(|folder| {
+            let base = self.base_folder.as_ref()?;
+            below(base, folder).map(|_| ".").or_else(|| below(folder, base))
+        });
+        self.work_folders.iter().map(String::as_str).chain(relative).collect()
     }
 }
 

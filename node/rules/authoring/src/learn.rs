@@ -231,8 +231,10 @@ impl Learner {
         let limits = self.rates.peaks(tool.number).map(|peaks| peaks.map(widened));
         for (window, max) in ["minute", "day"].into_iter().zip(limits.into_iter().flatten()) {
             let counter = counter_name(name, tool.number);
-            let mut limit =
-                json!({"counter": counter, "window": window, "scope": "grant", "max": max});
+            let mut limit = json!({
+                "counter": counter, "window": window, "scope": "grant", "max": max,
+                "on_deny": format!("At most {max} calls of this tool a {window}."),
+            });
             if self.asks {
                 set(&mut limit, "ask", ASK_WITHIN);
             }

@@ -10,6 +10,7 @@ mod labels;
 pub mod learn;
 pub mod library;
 pub mod recommend;
+pub mod roles;
 mod sets;
 pub mod tools;
 

@@ -2,6 +2,7 @@
 //! release's tools, rules for their arguments, and test cases.
 
 mod agents;
+pub(crate) mod commands;
 pub(crate) mod rule;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,10 @@ use serde_json::Value;
 
 pub use self::agents::AgentPolicy;
 use self::rule::LibraryRule;
-use crate::classify::{ClassifiedTool, Destinations, ToolClass, ToolSubjects, classify};
+use crate::classify::{
+    ClassifiedTool, DestinationCheck, Destinations, ToolClass, ToolSubjects, classify, dialects,
+};
+use crate::roles::{ArgumentRole, ToolRoles};
 use crate::tools::DescribedTool;
 
 macro_rules! files {
@@ -55,10 +59,10 @@ pub struct LibraryEntry {
     rules: Vec<LibraryRule>,
     /// The sending tools whose calls pass if their destinations are known.
     #[serde(default)]
-    destinations: BTreeMap<String, Destinations>,
-    /// The tools that edit, each with the argument that names its document.
+    destinations: BTreeMap<String, BTreeMap<String, DestinationCheck>>,
+    /// The roles of arguments, in the form of the facts.
     #[serde(default)]
-    edits: BTreeMap<String, String>,
+    roles: BTreeMap<String, ToolRoles>,
     /// Test cases, in the format of `tollbook policy test`.
     pub cases: Vec<Value>,
 }
@@ -93,7 +97,7 @@ pub struct LibraryMatch {
 }
 
 /// A tool's classes, and the rules of its library entry.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct KnownTool {
     pub(crate) tool: ClassifiedTool,
     pub(crate) rules: &'static [LibraryRule],
@@ -156,17 +160,27 @@ impl LibraryEntry {
 
     /// The entry that shares the most tool names with this list, if it covers more than half of the
     /// list. Unless a fingerprint matches too, the shared names must be more than two, and more
-    /// than half of the entry's.
-    pub(crate) fn closest(tools: &[DescribedTool]) -> Option<&'static Self> {
+    /// than half of the entry's, and the tools must not be those of another database.
+    pub(crate) fn closest(tools: &[DescribedTool], server: &str) -> Option<&'static Self> {
         let score = |entry: &Self| {
             let shared = tools.iter().filter_map(|it| Some((it, entry.tools.get(it.name())?)));
             let shared: Vec<_> = shared.collect();
             let has_same = || shared.iter().any(|(it, own)| it.fingerprint() == own.fingerprint);
-            let has_most = shared.len() > 2 && shared.len() * 2 > entry.tools.len();
+            let has_most = shared.len() > 2
+                && shared.len() * 2 > entry.tools.len()
+                && !entry.is_for_other_database(tools, server);
             (shared.len() * 2 > tools.len() && (has_most || has_same())).then_some(shared.len())
         };
         let scored = Self::all().iter().filter_map(|entry| Some((score(entry)?, entry)));
         scored.max_by_key(|(score, _)| *score).map(|(_, entry)| entry)
+    }
+
+    /// Whether the entry parses one dialect of SQL, and the tools name only others.
+    fn is_for_other_database(&self, tools: &[DescribedTool], server: &str) -> bool {
+        self.rules.iter().find_map(LibraryRule::dialect).is_some_and(|own| {
+            let named = BTreeSet::from_iter(tools.iter().flat_map(|it| dialects(it, server)));
+            !named.is_empty() && named.iter().all(|it| it.name() != own)
+        })
     }
 
     pub(crate) fn known_tools(&'static self) -> impl Iterator<Item = KnownTool> {
@@ -189,15 +203,21 @@ impl LibraryEntry {
         for class in &own.classes {
             tool.add(*class, &format!("listed so in the library's `{}`", self.name));
         }
+        let mut subjects = ToolSubjects::default();
+        self.roles.get(name).inspect(|roles| subjects.replace(roles));
+        let destinations =
+            self.destinations.get(name).cloned().and_then(|arguments| {
+                match subjects.named(ArgumentRole::Recipient).first() {
+                    Some(recipient) => Destinations::with_recipient(arguments, recipient),
+                    None => Some(Destinations { recipient: None, arguments }),
+                }
+            });
         KnownTool {
             tool,
             rules: &self.rules,
             is_restricted: self.rules.iter().any(|rule| rule.restricts_execution(name)),
-            destinations: self.destinations.get(name).cloned(),
-            subjects: ToolSubjects {
-                edited: self.edits.get(name).cloned().into_iter().collect(),
-                ..ToolSubjects::default()
-            },
+            destinations,
+            subjects,
             is_reviewed: true,
         }
     }
@@ -207,16 +227,22 @@ impl LibraryEntry {
     pub(crate) fn review(&'static self, tool: &DescribedTool) -> Option<KnownTool> {
         let own = self.tools.get(tool.name())?;
         let mut known = self.known(tool.name(), own);
+        let is_changed = own.fingerprint != tool.fingerprint();
+        let mut guessed = ToolSubjects::of(tool, &self.name);
+        let is_doubtful = |role| is_changed && guessed.named(role) != known.subjects.named(role);
+        let is_edit_doubtful = is_doubtful(ArgumentRole::Edited);
+        known.subjects.retain(|role| role != ArgumentRole::Edited || !is_edit_doubtful);
         // The entry decides what may be run or edited. Paths and amounts matter only with facts.
-        let ToolSubjects { amount, paths, edited, .. } = ToolSubjects::of(tool, &self.name);
-        (known.subjects.amount, known.subjects.paths) = (amount, paths);
-        if own.fingerprint != tool.fingerprint() {
-            known.subjects.edited.retain(|name| edited == [name.as_str()]);
+        guessed.retain(|role| !matches!(role, ArgumentRole::Edited | ArgumentRole::Shell));
+        guessed.retain(|role| is_changed || !role.is_run());
+        guessed.replace(known.subjects.roles());
+        known.subjects = guessed;
+        if is_changed {
             // The tool may have a new argument that the rule does not see.
             known.is_restricted = false;
             known.tool.merge(&classify(tool));
             known.destinations =
-                known.destinations.and_then(|_| Destinations::of(tool, &known.tool));
+                known.destinations.and_then(|_| Destinations::of(tool, &known.tool, None));
         }
         Some(known)
     }

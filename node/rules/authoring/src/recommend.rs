@@ -1,9 +1,12 @@
 //! Recommends a default-deny policy for a list of tools.
 
 mod asking;
+mod corrections;
 mod exceptions;
+mod paying;
 mod running;
 mod sending;
+mod trade_offs;
 
 use std::collections::BTreeMap;
 
@@ -11,15 +14,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use self::corrections::{correct, known};
 use self::exceptions::ApprovalException;
 use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
-use crate::classify::{
-    ArgumentRole, ClassifiedTool, Destinations, RunLanguage, ToolSubjects, classify,
-};
+use crate::classify::{ClassifiedTool, DestinationCheck, ToolSubjects};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 use crate::facts::OperatorFacts;
 use crate::library::rule::ASK_WITHIN;
 use crate::library::{AgentPolicy, KnownTool, LibraryEntry, LibraryMatch};
+use crate::roles::{ArgumentRole, ToolRoles};
 use crate::sets::GeneratedSets;
 use crate::tools::DescribedTool;
 
@@ -76,6 +79,9 @@ pub struct RecommendedTool {
     /// The grant's owner can give the approval that `treatment` names.
     #[serde(default)]
     pub owner_confirms: bool,
+    /// The arguments that have a role. Facts can replace them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub roles: ToolRoles,
     /// Its rate limit, such as `60 a minute`; null if it is denied.
     pub limit: Option<String>,
     /// Why it is treated so.
@@ -97,9 +103,20 @@ pub struct Recommendation {
     /// What each fact gives up.
     #[serde(default)]
     pub trade_offs: Vec<String>,
+    /// Facts that allow far more than is usually meant.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// The tools that change something and are allowed, only because no rule found a danger.
     #[serde(default)]
     pub unrecognised: Vec<String>,
+}
+
+/// The entries of a policy, before it is checked.
+struct DraftedEntries {
+    entries: Map<String, Value>,
+    all: Vec<RecommendedTool>,
+    unrecognised: Vec<String>,
+    sets: GeneratedSets,
 }
 
 /// What a policy is generated for.
@@ -132,18 +149,25 @@ impl LibraryEntry {
     /// The entry's policy.
     pub fn policy(&'static self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
         let facts = &OperatorFacts::default();
-        render(
-            self.known_tools(),
-            PolicyRequest { entry: Some(self), server: &self.name, read_only, facts },
-        )
+        let request = PolicyRequest { entry: Some(self), server: &self.name, read_only, facts };
+        render(draft(self.known_tools(), request), request)
     }
 }
 
 impl AgentPolicy {
     /// The policy. It has no classified tools, because its rules decide by the arguments.
     pub fn policy(&self, read_only: bool) -> Result<Recommendation, UnwritablePolicy> {
+        self.recommendation(&self.document(read_only, false))
+    }
+
+    /// The form that [allows pull requests](Self::can_allow_pull_requests).
+    pub fn policy_with_pull_requests(&self) -> Result<Recommendation, UnwritablePolicy> {
+        self.recommendation(&self.document(false, true))
+    }
+
+    fn recommendation(&self, document: &Value) -> Result<Recommendation, UnwritablePolicy> {
         Ok(Recommendation {
-            policy: formatted(&self.document(read_only))?,
+            policy: formatted(document)?,
             library: Some(LibraryMatch {
                 name: self.name.clone(),
                 version: Self::VERSION.to_owned(),
@@ -166,24 +190,8 @@ pub fn recommend_for_hooks(read_only: bool) -> Result<Recommendation, Unwritable
 /// The classes of each tool. The library is used for the tools that it knows.
 #[must_use]
 pub fn classify_all(tools: &[DescribedTool]) -> Vec<ClassifiedTool> {
-    let entry = LibraryEntry::closest(tools);
+    let entry = LibraryEntry::closest(tools, "");
     tools.iter().map(|tool| known(entry, tool, "").tool).collect()
-}
-
-fn known(entry: Option<&'static LibraryEntry>, tool: &DescribedTool, server: &str) -> KnownTool {
-    let reviewed = entry.and_then(|entry| entry.review(tool));
-    reviewed.unwrap_or_else(|| {
-        let classes = classify(tool);
-        KnownTool {
-            destinations: Destinations::of(tool, &classes)
-                .filter(|_| classes.is(Send) || classes.is(Money)),
-            tool: classes,
-            rules: &[],
-            is_restricted: false,
-            subjects: ToolSubjects::of(tool, server),
-            is_reviewed: false,
-        }
-    })
 }
 
 /// Recommends a policy. With `read_only`, every tool that changes something is denied.
@@ -195,30 +203,41 @@ pub fn recommend(
     recommend_with(tools, server, read_only, &OperatorFacts::default())
 }
 
-/// The same with [checked](OperatorFacts::checked) facts, which the policy then keeps.
+/// The same with facts, which the policy then keeps. They must be
+/// [checked](OperatorFacts::checked), and [fit](OperatorFacts::fit) the tools.
 pub fn recommend_with(
     tools: &[DescribedTool],
     server: Option<&str>,
     read_only: bool,
     facts: &OperatorFacts,
 ) -> Result<Recommendation, UnwritablePolicy> {
-    let entry = LibraryEntry::closest(tools);
+    let entry = LibraryEntry::closest(tools, server.unwrap_or_default());
     let library = entry.map(|entry| entry.compare(tools));
-    let all = tools.iter().map(|tool| {
+    let all = Vec::from_iter(tools.iter().map(|tool| {
         let mut known = known(entry, tool, server.unwrap_or_default());
-        if facts.correct(&mut known.tool) {
-            known.is_reviewed = true;
-            known.destinations = known.destinations.or_else(|| Destinations::of(tool, &known.tool));
-        }
+        correct(&mut known, tool, facts);
         known
-    });
+    }));
     let mut names = Vec::from_iter(tools.iter().map(DescribedTool::name));
     names.sort_unstable();
-    let trade_offs = facts.trade_offs(read_only, |tool| names.binary_search(&tool).is_ok());
-    let names = names.join(" ");
-    let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&names);
-    let rendered = render(all, PolicyRequest { entry, server, read_only, facts })?;
-    Ok(Recommendation { library, facts: facts.clone(), trade_offs, ..rendered })
+    let joined = names.join(" ");
+    let server = server.or_else(|| Some(&entry?.name)).unwrap_or(&joined);
+    let request = PolicyRequest { entry, server, read_only, facts };
+    let drafted = draft(all.iter().cloned(), request);
+    let changed_by = |remove: &dyn Fn(&mut OperatorFacts)| {
+        let mut fewer = facts.clone();
+        remove(&mut fewer);
+        let other = draft(all.iter().cloned(), PolicyRequest { facts: &fewer, ..request }).entries;
+        let tools = drafted.all.iter().map(|shown| &shown.tool);
+        tools.filter(|it| drafted.entries.get(&it.name) != other.get(&it.name)).cloned().collect()
+    };
+    Ok(Recommendation {
+        library,
+        facts: facts.clone(),
+        trade_offs: trade_offs::of(facts, |tool| names.binary_search(&tool).is_ok(), changed_by),
+        warnings: trade_offs::warnings(facts),
+        ..render(drafted, request)?
+    })
 }
 
 /// If two tools share a name, a call may reach either, so their classes are merged.
@@ -240,38 +259,43 @@ fn by_name(tools: impl Iterator<Item = KnownTool>) -> BTreeMap<String, KnownTool
     by_name
 }
 
-fn render(
+fn draft(
     tools: impl Iterator<Item = KnownTool>,
-    PolicyRequest { entry, server, read_only, facts }: PolicyRequest<'_>,
-) -> Result<Recommendation, UnwritablePolicy> {
+    PolicyRequest { server, read_only, facts, .. }: PolicyRequest<'_>,
+) -> DraftedEntries {
     let (mut entries, mut all, mut unrecognised) = (Map::new(), Vec::new(), Vec::new());
     let (mut sets, mut checked, mut shells) = (GeneratedSets::new(server), 0, 0);
     for (name, mut known) in by_name(tools) {
         let rules = Vec::from_iter(known.rules.iter().flat_map(|it| it.of_tool(&name, read_only)));
-        let is_shell =
-            known.subjects.run.as_ref().is_some_and(|it| it.language == RunLanguage::Shell);
+        known.subjects.retain(|role| known.tool.is(ToolClass::of_role(role)));
+        let is_shell = !known.subjects.named(ArgumentRole::Shell).is_empty();
         shells += usize::from(is_shell);
-        known.subjects.run.take_if(|_| is_shell && shells > SHELL_TOOLS_MAX);
+        known.subjects.retain(|role| role != ArgumentRole::Shell || shells <= SHELL_TOOLS_MAX);
+        let recipient = known.destinations.iter().filter_map(|it| it.recipient.as_ref());
+        let recipient = recipient.map(|path| path.trim_end_matches("[*]").to_owned()).collect();
+        known.subjects.replace(&ToolRoles::from([(ArgumentRole::Recipient, recipient)]));
         let mut shown = treat(known.tool, (known.is_restricted && !read_only, is_shell), read_only);
         if let Some(fault) = name_fault(&name) {
             leave_out(&mut shown, &fault);
             all.push(shown);
             continue;
         }
+        shown.roles = known.subjects.roles().clone();
         let asks = shown.treatment == ToolTreatment::Approval;
         let exception =
             asks.then(|| ApprovalException::of(&shown.tool, &known.subjects, facts, &mut sets));
         let mut entry = rules_of(&mut shown, &rules, exception.flatten());
         // The rules for what a tool runs also keep it from sending.
-        let pays = shown.tool.is(Money) && known.subjects.amount.is_some();
+        let amount = known.subjects.money().map(|it| it.name.clone());
         let sends = shown.tool.is(Send) && !shown.tool.is(Execute);
-        let may_send = shown.unless.is_some() && (sends || pays);
+        let may_send = shown.unless.is_some() && (sends || amount.is_some());
         if may_send || shown.treatment == ToolTreatment::ApprovalAfterReading {
             let mut destinations = known.destinations.filter(|_| checked < CHECKED_TOOLS_MAX);
             // The budget has tested the amount, which need not be a known value too.
-            let amount = known.subjects.amount.filter(|_| may_send && shown.tool.is(Money));
-            if let Some((destinations, amount)) = destinations.as_mut().zip(amount) {
-                destinations.arguments.insert(amount, ArgumentRole::Harmless);
+            let amount = amount.filter(|_| may_send);
+            let check = destinations.as_mut().zip(amount);
+            if let Some(check) = check.and_then(|(all, name)| all.arguments.get_mut(&name)) {
+                *check = DestinationCheck::Harmless;
             }
             shown.known_values = sending::add_rules(
                 &mut entry,
@@ -285,9 +309,31 @@ fn render(
         if shown.treatment == ToolTreatment::Allow && shown.tool.is(Write) && !known.is_reviewed {
             unrecognised.push(name.clone());
         }
+        show_argument_rules(&mut shown, &rules);
         entries.insert(name, entry);
         all.push(shown);
     }
+    DraftedEntries { entries, all, unrecognised, sets }
+}
+
+/// A tool is not shown as allowed if a rule of its library entry can ask.
+fn show_argument_rules(shown: &mut RecommendedTool, rules: &[Value]) {
+    let asking = Vec::from_iter(rules.iter().filter(|rule| rule.get("ask").is_some()));
+    if shown.treatment == ToolTreatment::Allow && !asking.is_empty() {
+        // Only the rules that wait for untrusted text name the owner.
+        shown.owner_confirms = asking.iter().all(|rule| rule.get("approvers").is_some());
+        shown.treatment = match shown.owner_confirms {
+            true => ToolTreatment::ApprovalAfterReading,
+            false => ToolTreatment::Approval,
+        };
+        shown.unless = Some("its arguments are ordinary".to_owned());
+    }
+}
+
+fn render(
+    DraftedEntries { mut entries, all, unrecognised, sets }: DraftedEntries,
+    PolicyRequest { entry, server, read_only, facts }: PolicyRequest<'_>,
+) -> Result<Recommendation, UnwritablePolicy> {
     let redact = json!({"results": [{"find": "secrets_v2", "do": "redact"}]});
     entries.insert("*".to_owned(), redact);
     let kind = if read_only { "Read-only" } else { "Recommended" };
@@ -366,6 +412,7 @@ fn treat(
         },
         known_values: false,
         unless: None,
+        roles: ToolRoles::new(),
         tool,
         treatment,
         limit: None,
@@ -410,9 +457,12 @@ fn rules_of(
         ToolTreatment::ApprovalAfterReading => ("sends", 120, "hour"),
         ToolTreatment::Allow | ToolTreatment::Deny => ("writes", 60, "minute"),
     };
-    let limit = json!({"counter": counter, "window": window, "scope": "grant", "max": max});
-    push(&mut entry, "limits", limit);
     let article = if window == "hour" { "an" } else { "a" };
+    let message = format!("At most {max} {} {article} {window}.", counter.replace('_', " "));
+    let limit = json!({
+        "counter": counter, "window": window, "scope": "grant", "max": max, "on_deny": message,
+    });
+    push(&mut entry, "limits", limit);
     shown.limit = Some(format!("{max} {article} {window}"));
     for label in tool.labels() {
         push(&mut entry, "labels", label.into());

@@ -3,6 +3,7 @@
 
 use core::ops::ControlFlow;
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::compile::{Plan, Policy, RulePlan};
@@ -11,10 +12,11 @@ use crate::inputs::CallInputs;
 use crate::json::Value;
 use crate::model::{Amount, Condition, Operator, Predicate, RuleSubject};
 use crate::path::{Found, Path, PathEnd, PathStep, for_each, root};
+use crate::place::Directories;
 use crate::replay::paths_of;
 
 /// What one entry of `tools` or `hide` reads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct EntryCoverage<'p> {
     /// `*` for the entry of all tools.
     pub tool: &'p str,
@@ -22,6 +24,8 @@ pub struct EntryCoverage<'p> {
     pub paths: Vec<ReadPath<'p>>,
     /// The marks that its rules test.
     pub tested_marks: Vec<&'p str>,
+    /// The rows of its limits that count only some calls.
+    pub conditional_limits: Vec<u32>,
     /// Whether its calls leave marks, labels or charges, on which later calls depend.
     pub has_effects: bool,
 }
@@ -84,19 +88,42 @@ impl<'p> EntryCoverage<'p> {
             });
         let has_effects =
             !(plan.marks.is_empty() && plan.labels.is_empty() && plan.limits.is_empty());
-        Self { tool, paths, tested_marks: tested_marks.collect(), has_effects }
+        let conditional = plan.limits.iter().filter(|limit| !limit.conditions.is_empty());
+        let conditional_limits = conditional.map(|limit| limit.row).collect();
+        Self { tool, paths, tested_marks: tested_marks.collect(), conditional_limits, has_effects }
     }
 }
 
 impl Policy {
     /// What each entry reads.
     pub fn coverage(&self) -> Vec<EntryCoverage<'_>> {
-        let hidden = self.hide.iter().filter(|tool| self.plan(tool).is_none()).map(|tool| {
-            EntryCoverage { tool, paths: Vec::new(), tested_marks: Vec::new(), has_effects: false }
-        });
+        let hidden = self.hide.iter().filter(|tool| self.plan(tool).is_none());
+        let hidden = hidden.map(|tool| EntryCoverage { tool, ..EntryCoverage::default() });
         let named = self.tools.iter().map(|(tool, plan)| (&**tool, plan));
         let entries = named.chain([("*", &self.star)]);
         entries.map(|(tool, plan)| EntryCoverage::of(tool, plan)).chain(hidden).collect()
+    }
+
+    /// The directories that this tool's `path_in` and `not_path_in` conditions list.
+    pub fn listed_directories(&self, tool: &str) -> Vec<String> {
+        let conditions = self.plans_of(tool).flat_map(Plan::conditions);
+        let tests =
+            conditions.map(|it| if let Predicate::Not(test) = &it.test { test } else { &it.test });
+        let lists =
+            tests.filter_map(|it| if let Predicate::PathIn(list) = it { Some(list) } else { None });
+        lists.flat_map(Directories::texts).collect()
+    }
+
+    /// The tool and the path of each condition that tests a value against this set.
+    pub fn tests_of_set(&self, name: &str) -> Vec<(&str, &str)> {
+        let entries = self.tools.iter().map(|(tool, plan)| (&**tool, plan));
+        let tests = entries.chain([("*", &self.star)]).flat_map(|(tool, plan)| {
+            let has_set = |it: &&Condition| {
+                it.sets().is_some_and(|all| all.iter().any(|set| set.name == name))
+            };
+            plan.conditions().filter(has_set).map(move |it| (tool, &*it.path.text))
+        });
+        tests.collect()
     }
 
     /// The missing arguments without which a bound of this tool says nothing, such as the amount

@@ -11,7 +11,8 @@ use regex_automata::util::lazy::Lazy;
 
 use crate::compile::{LimitPlan, OnlyPlan, Plan, Policy, RulePlan};
 use crate::constant::has_only_exact_numbers;
-use crate::inputs::{CallInputs, ConditionEdition};
+use crate::edition::ConditionEdition;
+use crate::inputs::CallInputs;
 use crate::json::{Json, Kind, ProfileLimits, Value, parse};
 use crate::known::ValueTest;
 use crate::marks::MarkTest;

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use self::steering::KnownNames;
 use crate::detect::Detector;
 use crate::digest::{DocumentPart, digest_of, is_directive};
-use crate::inputs::ConditionEdition;
+use crate::edition::ConditionEdition;
 use crate::json::{Json, ProfileLimits, Value, parse_any_numbers};
 
 /// One entry of a `tools/list`.

@@ -32,7 +32,7 @@ use self::cards::CardSearch;
 use self::escapes::{Decoded, Encodings};
 pub(crate) use self::hidden::is_invisible;
 pub(crate) use self::urls::is_listed;
-use crate::inputs::ConditionEdition;
+use crate::edition::ConditionEdition;
 use crate::json::Value;
 use crate::scan;
 

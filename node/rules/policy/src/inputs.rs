@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 pub use self::time::LocalTime;
 pub(crate) use self::time::{WEEKDAYS, minute_of_day, time_zone};
 use crate::detect::DetectorSet;
+use crate::edition::ConditionEdition;
 use crate::json::{Json, Kind, ProfileLimits, Value, parse, push_quoted};
 use crate::limits::USED_CLAIMS_BYTES;
 
@@ -32,34 +33,6 @@ pub struct CallInputs {
     pub decisions: Vec<(String, bool)>,
     /// Detectors that cannot match anywhere in this call's arguments, so that they need not search.
     pub ruled_out: DetectorSet,
-}
-
-/// The meaning of the conditions `sql`, `shell` and `has`. A correction makes a new edition, because
-/// audits repeat old decisions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ConditionEdition {
-    /// Up to release 1.0.0.
-    First,
-    /// Release 1.1.0.
-    Second,
-    /// The digits of a valid IBAN are no card number.
-    #[default]
-    Third,
-}
-
-impl ConditionEdition {
-    /// The first cluster version that evaluates by the second edition.
-    pub const SECOND_FROM: u16 = 28;
-    pub const THIRD_FROM: u16 = 29;
-    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
-
-    pub const fn of_cluster_version(version: u16) -> Self {
-        match version {
-            ..Self::SECOND_FROM => Self::First,
-            Self::SECOND_FROM => Self::Second,
-            Self::THIRD_FROM.. => Self::Third,
-        }
-    }
 }
 
 /// Claims about the caller, as a JSON object.

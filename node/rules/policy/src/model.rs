@@ -52,7 +52,8 @@ pub enum LanguageVersion {
     /// confirmation in the client, `omit`, `generated`, `as`, `sum`, marks, external checks, and
     /// the detectors `cards` and `ibans`.
     Release1_1,
-    /// The `conditions` of a limit, and the detectors `cards_v2` and `ibans_v2`.
+    /// The `conditions` of a limit, the detectors `cards_v2` and `ibans_v2`, and in a shell
+    /// condition `flags`, the values of flags, `<subcommands>` and patterns that are SQL rules.
     Release1_2,
 }
 

@@ -7,7 +7,7 @@ use alloc::string::String;
 
 use self::shell::ShellCondition;
 use self::sql::SqlCondition;
-use crate::inputs::ConditionEdition;
+use crate::edition::ConditionEdition;
 use crate::json::{Kind, Value};
 use crate::path::{Found, PathStep, read_step};
 

@@ -13,10 +13,26 @@ pub struct BlockedCommand {
     pub(crate) executable: ArgumentSlot,
     pub(crate) subcommands: Vec<ArgumentSlot>,
     /// Each must be present, or absent if its flag is false.
-    pub(crate) marks: Vec<(ArgumentSlot, bool)>,
+    pub(crate) marks: Vec<(EntryMark, bool)>,
     /// The operands before the paths, such as the pattern of `grep`.
     pub(crate) skipped_operands: usize,
     pub(crate) path: Option<ArgumentSlot>,
+    /// The flags whose value is the path. If there are none, it is an operand.
+    pub(crate) path_flags: Vec<String>,
+}
+
+/// Something that a command can have. The slots are patterns.
+#[derive(Debug)]
+pub(crate) enum EntryMark {
+    /// One of these flags, anywhere.
+    Flag(Vec<String>),
+    FlagValue(Vec<String>, ArgumentSlot),
+    /// An argument after the entry's subcommands, or the input.
+    Argument(ArgumentSlot),
+    /// A here-document or a here-string.
+    Input(ArgumentSlot),
+    /// All subcommands as one text.
+    Subcommands(ArgumentSlot),
 }
 
 impl BlockedCommand {
@@ -31,29 +47,69 @@ impl BlockedCommand {
         if !is_plain && (executable.kind != SlotKind::Text || executable.patterns.len() != 1) {
             return Err("begin with a program without its directory, or `<text:PATTERN>`".into());
         }
-        let (subcommands, marks) = (Vec::new(), Vec::new());
-        let mut entry = Self { executable, subcommands, marks, skipped_operands: 0, path: None };
+        let mut entry = Self {
+            executable,
+            subcommands: Vec::new(),
+            marks: Vec::new(),
+            skipped_operands: 0,
+            path: None,
+            path_flags: Vec::new(),
+        };
         for word in words {
-            let term = word.strip_prefix('!').unwrap_or(word);
-            let (slot, is_wanted) = (ArgumentSlot::parse(term, is_pattern)?, term == word);
-            let is_text = slot.kind == SlotKind::Text;
-            if term.starts_with('-') || (is_text && !slot.patterns.is_empty()) {
-                entry.marks.push((slot, is_wanted));
-            } else if is_wanted && matches!(slot.kind, SlotKind::OneOf(_)) {
-                entry.subcommands.push(slot);
-            } else if is_wanted && is_text && !slot.repeats {
-                entry.skipped_operands += 1;
-            } else if is_wanted
-                && slot.is_path()
-                && slot.patterns.is_empty()
-                && entry.path.is_none()
-            {
-                entry.path = Some(slot);
-            } else {
-                let forms = "a subcommand, a flag, `<text:PATTERN>`, or one `<read>` or `<write>`";
+            if entry.add(word, is_pattern)?.is_none() {
+                let forms = "a subcommand, a flag, `<text:PATTERN>`, `<subcommands:PATTERN>`, \
+                             `<stdin:PATTERN>`, or one `<read>` or `<write>`";
                 return Err(format!("{} is not {forms}", quoted(word)));
             }
         }
         Ok(entry)
+    }
+
+    /// Whether it has a form that release 1.1.0 cannot read.
+    pub fn has_later_form(&self) -> bool {
+        let is_first = |mark: &_| matches!(mark, EntryMark::Flag(_) | EntryMark::Argument(_));
+        !self.path_flags.is_empty() || !self.marks.iter().all(|(mark, _)| is_first(mark))
+    }
+
+    /// `None` if the word has no meaning in an entry.
+    fn add(&mut self, word: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Option<()>, String> {
+        let term = word.strip_prefix('!').unwrap_or(word);
+        let is_wanted = term == word;
+        let parse = |text: &str| ArgumentSlot::parse(text, is_pattern);
+        if let Some(patterns) = term.strip_prefix("<subcommands:") {
+            let slot = parse(&format!("<text:{patterns}"))?;
+            self.marks.push((EntryMark::Subcommands(slot), is_wanted));
+            return Ok(Some(()));
+        }
+        let valued = term.find("=<").filter(|_| term.starts_with('-'));
+        let (flags, value) = valued.and_then(|at| term.split_at_checked(at)).unwrap_or(("", term));
+        let flags = Vec::from_iter(flags.split_terminator('|').map(String::from));
+        let slot = parse(if flags.is_empty() { value } else { value.trim_start_matches('=') })?;
+        let has_patterns = !slot.patterns.is_empty();
+        let mark = match slot.kind {
+            SlotKind::OneOf(names) if term.starts_with('-') => EntryMark::Flag(names),
+            SlotKind::Text if has_patterns && flags.is_empty() => EntryMark::Argument(slot),
+            SlotKind::Text if has_patterns => EntryMark::FlagValue(flags, slot),
+            SlotKind::Stdin if has_patterns && flags.is_empty() => EntryMark::Input(slot),
+            _ if !is_wanted || has_patterns => return Ok(None),
+            SlotKind::Read | SlotKind::Write if self.path.is_none() => {
+                (self.path, self.path_flags) = (Some(slot), flags);
+                return Ok(Some(()));
+            }
+            SlotKind::OneOf(_) => {
+                self.subcommands.push(slot);
+                return Ok(Some(()));
+            }
+            SlotKind::Text if !slot.repeats && flags.is_empty() => {
+                self.skipped_operands += 1;
+                return Ok(Some(()));
+            }
+            SlotKind::Text | SlotKind::Read | SlotKind::Write | SlotKind::Stdin => return Ok(None),
+            SlotKind::Directory | SlotKind::Variable | SlotKind::Script | SlotKind::Command => {
+                return Ok(None);
+            }
+        };
+        self.marks.push((mark, is_wanted));
+        Ok(Some(()))
     }
 }

@@ -3,45 +3,54 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::blocked::BlockedCommand;
+use crate::blocked::{BlockedCommand, EntryMark};
+use crate::flags::{KnownFlags, has_flag};
 use crate::invocation::ExecutableCall;
 use crate::objection::{ShellResult, forbidden};
 use crate::rule::{PathAccess, ShellCheck};
 use crate::synopsis::{ArgumentSlot, SlotKind};
 use crate::word::{ShellWord, WordForm, joined};
 
-/// The fewest characters of an abbreviated long flag, with its dashes.
-const ABBREVIATION_CHARS: usize = 4;
+/// The steps for each byte of a flag that is split into its letters.
+const FLAG_BYTE_STEPS: usize = 16;
 
-/// The positions at which the next operand may be. A word after a flag may be the flag's value.
-pub(crate) fn operand_positions(words: &[ShellWord<'_>], from: usize) -> Vec<usize> {
-    let (mut found, mut may_be_value) = (Vec::new(), false);
-    for (at, word) in words.iter().enumerate().skip(from) {
-        // Cargo takes its toolchain as in `+nightly`.
-        if word.text.starts_with(['-', '+']) {
-            may_be_value = word.text != "--" && !word.text.contains(['=', '+']);
-            continue;
-        }
-        found.push(at);
-        if !core::mem::take(&mut may_be_value) {
-            break;
-        }
-    }
-    found
+/// A command, and the flags that the rule lists for its program.
+#[derive(Clone, Copy)]
+pub(crate) struct FlaggedCall<'a> {
+    pub(crate) call: ExecutableCall<'a>,
+    pub(crate) flags: KnownFlags<'a>,
 }
 
-impl ShellCheck<'_> {
+impl<'a> ShellCheck<'a> {
+    pub(crate) fn known_flags(&self, name: &str) -> ShellResult<KnownFlags<'a>> {
+        self.spend(self.rule.flags.len())?;
+        for synopsis in &self.rule.flags {
+            if let Some((_, executable)) = synopsis.head.first()
+                && self.is_executable(executable, name)?
+            {
+                return Ok(KnownFlags(Some(&synopsis.flags)));
+            }
+        }
+        Ok(KnownFlags(None))
+    }
+
+    /// Counts the work of splitting a command's flags once.
+    pub(crate) fn spend_on_flags(&self, words: &[ShellWord<'_>]) -> ShellResult {
+        let flags = words.iter().filter(|word| word.text.starts_with('-'));
+        self.spend(words.len() + flags.map(|word| word.text.len() * FLAG_BYTE_STEPS).sum::<usize>())
+    }
+
     /// Objects if the command matches an entry, whatever the directory of its program.
-    pub(crate) fn check_entries(&self, name: &str, call: ExecutableCall<'_>) -> ShellResult {
+    pub(crate) fn check_entries(&self, name: &str, command: FlaggedCall<'_>) -> ShellResult {
         self.spend(self.rule.blocked.len())?;
         for entry in &self.rule.blocked {
             if !self.is_executable(&entry.executable, name)? {
                 continue;
             }
-            for start in self.after_subcommands(entry, call.words)? {
-                let arguments = call.words.get(start..).unwrap_or_default();
-                if self.has_marks(entry, call, arguments)? {
-                    self.check_operands(entry, call, arguments)?;
+            for start in self.after_subcommands(entry, command)? {
+                let arguments = command.call.words.get(start..).unwrap_or_default();
+                if self.has_marks(entry, command, arguments)? {
+                    self.check_paths(entry, command, arguments)?;
                 }
             }
         }
@@ -52,14 +61,18 @@ impl ShellCheck<'_> {
     fn after_subcommands(
         &self,
         entry: &BlockedCommand,
-        words: &[ShellWord<'_>],
+        FlaggedCall { call, flags }: FlaggedCall<'_>,
     ) -> ShellResult<BTreeSet<usize>> {
+        let words = call.words;
         let mut starts = BTreeSet::from([1]);
         for slot in &entry.subcommands {
             self.spend(starts.len() * words.len())?;
             let mut next = BTreeSet::new();
             for start in starts {
-                let positions = operand_positions(words, start);
+                if flags.0.is_some() {
+                    self.spend_on_flags(words)?;
+                }
+                let positions = flags.operand_positions(words, start);
                 for (at, word) in positions.iter().filter_map(|at| Some((at, words.get(*at)?))) {
                     // In `git -C "$dir" status`, the unknown word is taken for the flag's value.
                     let is_last = positions.last() == Some(at);
@@ -73,28 +86,51 @@ impl ShellCheck<'_> {
         Ok(starts)
     }
 
-    /// Flags count anywhere, and patterns in the arguments after the subcommands and in the input.
     fn has_marks(
         &self,
         entry: &BlockedCommand,
-        call: ExecutableCall<'_>,
+        command: FlaggedCall<'_>,
         arguments: &[ShellWord<'_>],
     ) -> ShellResult<bool> {
-        for (slot, is_wanted) in &entry.marks {
-            let mut is_present = false;
-            if let SlotKind::OneOf(names) = &slot.kind {
-                self.spend(names.len() * call.words.len())?;
-                is_present = names.iter().any(|name| has_flag(call.words, name));
-            } else {
-                for word in arguments.iter().chain(&call.stdin) {
-                    is_present |= self.has_patterns(slot, *word)?;
-                }
-            }
-            if is_present != *is_wanted {
+        for (mark, is_wanted) in &entry.marks {
+            if self.has_mark(mark, command, arguments)? != *is_wanted {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    fn has_mark(
+        &self,
+        mark: &EntryMark,
+        FlaggedCall { call, flags }: FlaggedCall<'_>,
+        arguments: &[ShellWord<'_>],
+    ) -> ShellResult<bool> {
+        let any = |slot, words: &mut dyn Iterator<Item = ShellWord<'_>>| {
+            let mut is_present = false;
+            for word in words {
+                is_present |= self.has_patterns(slot, word)?;
+            }
+            Ok(is_present)
+        };
+        match mark {
+            EntryMark::Flag(names) => {
+                self.spend(names.len() * call.words.len())?;
+                Ok(names.iter().any(|name| has_flag(call.words, name)))
+            }
+            EntryMark::FlagValue(names, slot) => {
+                self.spend_on_flags(call.words)?;
+                any(slot, &mut flags.values(call.words, names).into_iter())
+            }
+            EntryMark::Argument(slot) => {
+                any(slot, &mut arguments.iter().copied().chain(call.stdin))
+            }
+            EntryMark::Input(slot) => any(slot, &mut call.stdin.into_iter()),
+            EntryMark::Subcommands(slot) => {
+                self.spend_on_flags(call.words)?;
+                self.has_patterns(slot, ShellWord::of(&flags.subcommands(call.words)))
+            }
+        }
     }
 
     /// An unknown word is matched as its known start, `*`, and the word as it was written.
@@ -110,15 +146,21 @@ impl ShellCheck<'_> {
         Ok(true)
     }
 
-    fn check_operands(
+    fn check_paths(
         &self,
         entry: &BlockedCommand,
-        call: ExecutableCall<'_>,
+        FlaggedCall { call, flags }: FlaggedCall<'_>,
         arguments: &[ShellWord<'_>],
     ) -> ShellResult {
         let Some(slot) = &entry.path else {
             return Err(forbidden(&joined(call.words), "is a listed command"));
         };
+        let access = if slot.kind == SlotKind::Read { PathAccess::Read } else { PathAccess::Write };
+        let check = |word: &ShellWord<'_>| self.probable_path(*word, access, call.directories);
+        if !entry.path_flags.is_empty() {
+            self.spend_on_flags(call.words)?;
+            return flags.values(call.words, &entry.path_flags).iter().try_for_each(check);
+        }
         // A number is usually the value of a flag.
         let is_operand = |word: &&ShellWord<'_>| {
             let is_number = word.is_literal() && word.text.bytes().all(|it| it.is_ascii_digit());
@@ -127,26 +169,6 @@ impl ShellCheck<'_> {
         let operands = arguments.iter().filter(is_operand).skip(entry.skipped_operands);
         let operands = Vec::from_iter(operands);
         let first = if slot.repeats { 0 } else { operands.len().saturating_sub(1) };
-        let access = if slot.kind == SlotKind::Read { PathAccess::Read } else { PathAccess::Write };
-        let mut paths = operands.into_iter().skip(first);
-        paths.try_for_each(|word| self.probable_path(*word, access, call.directories))
+        operands.into_iter().skip(first).try_for_each(check)
     }
-}
-
-/// Whether the flag is among the words: also in a cluster, with a value, or abbreviated.
-fn has_flag(words: &[ShellWord<'_>], flag: &str) -> bool {
-    let is_flag = |text: &str| {
-        let name = text.split('=').next().unwrap_or(text);
-        match (name.strip_prefix("--"), flag.strip_prefix('-')) {
-            _ if name == flag => true,
-            (Some(_), _) => name.len() >= ABBREVIATION_CHARS && flag.starts_with(name),
-            (None, Some(letter)) if letter.len() == 1 && name.starts_with('-') => {
-                let mut cluster = name.split(|c: char| !c.is_ascii_alphabetic());
-                cluster.nth(1).is_some_and(|letters| letters.contains(letter))
-            }
-            (None, _) => false,
-        }
-    };
-    let mut texts = words.iter().skip(1).map(|word| word.text).filter(|it| it.starts_with('-'));
-    texts.find(|text| *text == "--" || is_flag(text)).is_some_and(is_flag)
 }

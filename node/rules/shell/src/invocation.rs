@@ -170,7 +170,7 @@ impl ShellCheck<'_> {
     }
 
     pub(crate) fn matches(&self, pattern: &str, text: &str) -> ShellResult<bool> {
-        self.spend(text.len())?;
+        self.spend(self.matchers.steps(pattern, text.len()))?;
         let matches = self.matchers.matches(pattern, text);
         matches.ok_or_else(|| unknown(text, "takes too many steps to match"))
     }

@@ -19,6 +19,8 @@ pub struct ShellRule {
     pub commands: Vec<Synopsis>,
     /// In place of `commands`: no simple command may match one of these.
     pub blocked: Vec<BlockedCommand>,
+    /// With `blocked`: programs, each with flags that are known to take a value or none.
+    pub flags: Vec<Synopsis>,
     /// Whether local variables, `~` and loops are followed.
     pub expands: bool,
     /// The variables that may be assigned.
@@ -59,6 +61,11 @@ pub trait ShellMatchers {
 
     /// Whether the pattern with this name matches, or `None` if that cannot be decided.
     fn matches(&self, pattern: &str, text: &str) -> Option<bool>;
+
+    /// The steps that matching a text of this length takes.
+    fn steps(&self, _pattern: &str, bytes: usize) -> usize {
+        bytes
+    }
 }
 
 /// Where a command line starts. Both paths are absolute, or both are `.`.

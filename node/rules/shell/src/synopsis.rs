@@ -105,6 +105,16 @@ impl Synopsis {
         Ok(synopsis)
     }
 
+    /// Parses a program with nothing but a list of flags.
+    pub fn of_flags(text: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
+        let synopsis = Self::parse(text, is_pattern)?;
+        let has_more = synopsis.head.len() > 1 || !synopsis.operands.is_empty();
+        match has_more || synopsis.stdin.is_some() || synopsis.modifies_cwd {
+            true => Err("write a program and its flags, as in `npx [--yes -p=<text>]`".into()),
+            false => Ok(synopsis),
+        }
+    }
+
     /// Whether the command may run only in a directory that may be written.
     pub const fn modifies_cwd(&self) -> bool {
         self.modifies_cwd

@@ -4,8 +4,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::blocklist::operand_positions;
+use crate::blocklist::FlaggedCall;
 use crate::builtins::SHELLS;
+use crate::flags::KnownFlags;
 use crate::invocation::ExecutableCall;
 use crate::limits;
 use crate::objection::{ShellResult, over_limit, unknown};
@@ -51,7 +52,11 @@ impl ShellCheck<'_> {
         };
         self.spend(call.words.len() + first.text.len())?;
         let name = executable_name(*first)?;
-        self.check_entries(&name, call)?;
+        let flags = self.known_flags(&name)?;
+        if flags.0.is_some() {
+            self.spend_on_flags(call.words)?;
+        }
+        self.check_entries(&name, FlaggedCall { call, flags })?;
         let inner = ExecutableCall { words: arguments, depth: call.depth + 1, ..call };
         match &*name {
             "alias" => Err(unknown(&joined(call.words), "changes which programs run")),
@@ -61,7 +66,7 @@ impl ShellCheck<'_> {
             "eval" => self.script(arguments, inner),
             "trap" => self.script(arguments.get(..1).unwrap_or_default(), inner),
             _ if SHELLS.contains(&&*name) => self.shell(*first, inner),
-            _ => wrapped(&name, arguments).into_iter().try_for_each(|words| {
+            _ => wrapped(&name, flags, arguments).into_iter().try_for_each(|words| {
                 let added = ADD_ARGUMENTS.contains(&&*name).then_some(ADDED_ARGUMENTS);
                 let words = Vec::from_iter(words.iter().copied().chain(added));
                 match words.first() {
@@ -124,7 +129,11 @@ fn executable_name(word: ShellWord<'_>) -> ShellResult<String> {
 }
 
 /// Each list of words that the program may run as a command.
-fn wrapped<'w>(name: &str, arguments: &'w [ShellWord<'w>]) -> Vec<&'w [ShellWord<'w>]> {
+fn wrapped<'w>(
+    name: &str,
+    flags: KnownFlags<'_>,
+    arguments: &'w [ShellWord<'w>],
+) -> Vec<&'w [ShellWord<'w>]> {
     if let Some((_, marks)) = MARKED.iter().find(|(names, _)| lists(names, name)) {
         let marked = arguments.split(|word| lists(marks, word.text)).skip(1);
         return marked.filter_map(|it| it.split(|word| lists("; +", word.text)).next()).collect();
@@ -134,7 +143,7 @@ fn wrapped<'w>(name: &str, arguments: &'w [ShellWord<'w>]) -> Vec<&'w [ShellWord
     };
     let mut from = 0;
     for wanted in *operands {
-        let positions = operand_positions(arguments, from).into_iter();
+        let positions = flags.operand_positions(arguments, from).into_iter();
         let mut found = positions.filter_map(|at| Some((at, arguments.get(at)?.text)));
         // Of two readings, a number after the first is the duration of `timeout -k 5 60`.
         let is_wanted = |(at, text): &(usize, &str)| match *wanted {
@@ -148,7 +157,7 @@ fn wrapped<'w>(name: &str, arguments: &'w [ShellWord<'w>]) -> Vec<&'w [ShellWord
     }
     let mut commands = Vec::new();
     loop {
-        let positions = operand_positions(arguments, from);
+        let positions = flags.operand_positions(arguments, from);
         let is_assignment =
             |at: &usize| arguments.get(*at).is_some_and(|it| assigned_name(it.text).is_some());
         let starts = positions.iter().filter(|at| !is_assignment(at));

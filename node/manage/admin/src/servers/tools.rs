@@ -137,11 +137,15 @@ pub(crate) async fn recommendation(
     let facts = context.replica.read(|state| asked.facts(state, &server))?;
     let recommendation = respond::blocking(move || {
         if is_hooks {
-            return recommend_for_hooks(asked.read_only);
+            return Ok(recommend_for_hooks(asked.read_only)?);
         }
         let tools =
             accepted.iter().map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
-        recommend_with(&Vec::from_iter(tools), Some(&server), asked.read_only, &facts)
+        let tools = Vec::from_iter(tools);
+        facts.fit(&tools).map_err(|error| AdminApiError::Query {
+            reason: format!("invalid facts: {error}; `--forget-facts` drops those of the policy"),
+        })?;
+        Ok::<_, AdminApiError>(recommend_with(&tools, Some(&server), asked.read_only, &facts)?)
     });
     let recommendation = recommendation.await??;
     respond::object(StatusCode::OK, &ServerRecommendation { recommendation, quarantined }, None)

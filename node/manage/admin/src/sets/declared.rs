@@ -1,13 +1,17 @@
 //! The sets that policies declare. A value in any other set, or of another kind, has no effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_base::suggest::nearest;
 use tollbook_policy::{SetDefinition, ValueKind};
 use tollbook_state::State;
 
 /// Each declaration, with the name of its policy.
-pub(super) struct DeclaredSets(pub(super) Vec<(String, SetDefinition)>);
+pub(super) struct DeclaredSets {
+    pub(super) all: Vec<(String, SetDefinition)>,
+    /// For each set's name, the arguments that are looked up in it.
+    pub(super) uses: BTreeMap<String, BTreeSet<String>>,
+}
 
 /// A policy that may declare sets.
 pub(super) struct DeclaringPolicy {
@@ -34,18 +38,26 @@ impl DeclaredSets {
     /// Compiles the policies, so it must not run on the runtime's threads.
     pub(super) fn compile(texts: &[DeclaringPolicy]) -> Self {
         let mut all = Vec::new();
+        let mut uses = BTreeMap::<_, BTreeSet<_>>::new();
         for DeclaringPolicy { name, team, text } in texts {
-            if let Ok(policy) = tollbook_policy::load(text) {
-                all.extend(
-                    policy.sets().iter().map(|set| (name.clone(), set.of_team(team.as_deref()))),
-                );
+            let Ok(policy) = tollbook_policy::load(text) else { continue };
+            for set in policy.sets() {
+                let tests = policy.tests_of_set(&set.name).into_iter().map(|(tool, path)| {
+                    format!(
+                        "{} of {tool}",
+                        path.trim_start_matches("args.").trim_end_matches("[*]")
+                    )
+                });
+                let set = set.of_team(team.as_deref());
+                uses.entry(set.name.clone()).or_default().extend(tests);
+                all.push((name.clone(), set));
             }
         }
-        Self(all)
+        Self { all, uses }
     }
 
     pub(super) fn named(&self, name: &str) -> impl Iterator<Item = &(String, SetDefinition)> {
-        self.0.iter().filter(move |(_, set)| set.name == name)
+        self.all.iter().filter(move |(_, set)| set.name == name)
     }
 
     pub(super) fn kinds(&self, name: &str, is_shared: bool) -> BTreeSet<ValueKind> {
@@ -56,7 +68,7 @@ impl DeclaredSets {
     /// A message if no policy declares a set of this name.
     pub(super) fn missing(&self, name: &str) -> Option<String> {
         self.named(name).next().is_none().then(|| {
-            let near = nearest(name, self.0.iter().map(|(_, set)| &*set.name));
+            let near = nearest(name, self.all.iter().map(|(_, set)| &*set.name));
             let near = near.map(|near| format!(" (did you mean `{near}`?)"));
             format!("no policy declares the set `{name}`{}", near.unwrap_or_default())
         })

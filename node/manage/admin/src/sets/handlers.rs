@@ -79,10 +79,10 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         texts
     });
     let mut declared = respond::blocking(move || DeclaredSets::compile(&texts)).await?;
-    declared.0.retain(|(_, set)| set.is_shared == is_shared);
+    declared.all.retain(|(_, set)| set.is_shared == is_shared);
     Ok(context.replica.read(|state| {
         let mut names: BTreeSet<&str> = state.sets_of(holder).map(|(name, _)| &**name).collect();
-        names.extend(declared.0.iter().map(|(_, set)| &*set.name));
+        names.extend(declared.all.iter().map(|(_, set)| &*set.name));
         let summary = |name: &str| {
             let mut kinds: BTreeSet<&str> =
                 declared.named(name).map(|(_, set)| set.kind.name()).collect();
@@ -93,6 +93,7 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
                 kinds: kinds.into_iter().map(str::to_owned).collect(),
                 count: count(state, holder, name, now),
                 policies: policies.into_iter().cloned().collect(),
+                used_for: declared.uses.get(name).into_iter().flatten().cloned().collect(),
             }
         };
         SetList {

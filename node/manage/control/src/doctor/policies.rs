@@ -4,7 +4,13 @@ use tollbook_api::Diagnosis;
 use tollbook_state::State;
 
 /// The library's name for a policy, a text that only its faulty form has, and the fault.
-const FAULTS: [(&str, [&str; 2], &str); 2] = [
+const FAULTS: [(&str, [&str; 2], &str); 3] = [
+    (
+        "known-risks",
+        ["gh-change", "tar|unzip -C|--directory|-d <write>"],
+        "lets many commands change clouds, databases and folders outside the workspace without \
+         approval",
+    ),
     (
         "supabase",
         ["Anything but reading the schema `public`", r#""information_schema.*""#],

@@ -153,13 +153,14 @@ fn list(all: &SetList, output: Output) -> Result<(), Failure> {
     if output == Output::Json {
         return out::json(all);
     }
-    out::list(output, &all.sets, &["name", "kind", "values", "policies"], |set| {
+    out::list(output, &all.sets, &["name", "kind", "values", "policies", "used for"], |set| {
         let policies = Some(set.policies.join(", ")).filter(|names| !names.is_empty());
         vec![
             set.name.clone(),
             set.kinds.join(", "),
             set.count.to_string(),
             out::or_dash(policies.as_deref()),
+            out::or_dash(Some(&*set.used_for.join(", ")).filter(|uses| !uses.is_empty())),
         ]
     })?;
     match all.supplied_percent {

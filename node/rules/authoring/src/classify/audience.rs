@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::ClassifiedTool;
-use super::ToolClass::Send;
+use super::ToolClass::{Destroy, Send};
 use super::arguments::{ToolArguments, described};
 use super::vocabulary::list;
 use super::words::{self, SplitWords};
@@ -63,7 +63,17 @@ list!(
 list!(
     /// Nouns for a place whose members read what is written there.
     CHANNELS,
-    "channel chat conversation forum repo repository room thread"
+    "channel chat conversation forum room thread"
+);
+list!(
+    /// Nouns for a place that may be an outsider's, in which even a name is published.
+    PROJECTS,
+    "project repo repository"
+);
+list!(
+    /// Last words of the names of arguments that only select something that exists.
+    SELECTORS,
+    "id iid key number org organization owner sha slug uuid workspace"
 );
 list!(
     /// Verbs that tell somebody.
@@ -133,6 +143,8 @@ pub(super) fn effects(
 ) {
     let is_switch = |schema: &Value| schema.get("type").is_some_and(|it| it == "boolean");
     let (mut has_text, mut place) = (false, None);
+    let mut has_string = false;
+    let mut project = None;
     for (name, schema) in arguments.at_any_depth().filter(|it| !is_switch(it.1)) {
         let invites = |text: &SplitWords| {
             let mut pairs = text.iter().zip(text.iter().skip(1));
@@ -154,8 +166,16 @@ pub(super) fn effects(
         has_text |= name.iter().next_back().is_some_and(|it| TEXT.has_noun(it));
         has_text |= USERS.has_noun(head(name));
         place = place.or_else(|| CHANNELS.stem(head(name)));
+        project = project.or_else(|| PROJECTS.stem(head(name)));
+        has_string |= schema.get("type").is_some_and(|it| it == "string")
+            && schema.get("enum").is_none()
+            && !PROJECTS.has_noun(head(name))
+            && !name.iter().next_back().is_some_and(|it| SELECTORS.has_noun(it));
     }
-    if let Some(place) = place.filter(|_| has_text) {
+    // The strings of a deletion only say what is deleted.
+    let writes_string = has_string && !found.is(Destroy);
+    let project = project.filter(|_| has_text || writes_string);
+    if let Some(place) = place.filter(|_| has_text).or(project) {
         found.add(Send, &format!("it writes to a {place}"));
     }
     if let Some(word) = words::find(texts, NOTIFIES).filter(|_| has_text) {

@@ -64,7 +64,7 @@ list!(
 /// How an argument is checked once untrusted text was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ArgumentRole {
+pub(crate) enum DestinationCheck {
     /// An email address that the user must have written to, with any tool.
     Contact,
     /// A URL whose host the user must have read from, with any tool.
@@ -84,13 +84,12 @@ pub(crate) enum ArgumentRole {
 }
 
 /// The checks with which a call of a sending tool needs no approval.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Destinations {
     /// The argument without which the server would choose the destination.
     pub(crate) recipient: Option<String>,
     /// All of the tool's arguments. The name of an array ends in `[*]`.
-    pub(crate) arguments: BTreeMap<String, ArgumentRole>,
+    pub(crate) arguments: BTreeMap<String, DestinationCheck>,
 }
 
 /// The JSON types that a schema allows for a value, and for its elements. `null` is left out.
@@ -214,27 +213,27 @@ impl SendingKind {
         name: &SplitWords,
         schema: &Value,
         types: &ArgumentTypes<'_>,
-    ) -> ArgumentRole {
+    ) -> DestinationCheck {
         let last = name.iter().next_back().unwrap_or_default();
         let if_string = |role| match types.are_only("string") {
             true => role,
-            false => ArgumentRole::Opaque,
+            false => DestinationCheck::Opaque,
         };
         if types.are_only("boolean") {
             return match name.find(WIDENING) {
-                Some(_) => ArgumentRole::Switch,
-                None if matches!(last, "private" | "internal") => ArgumentRole::Opaque,
-                None => ArgumentRole::Harmless,
+                Some(_) => DestinationCheck::Switch,
+                None if matches!(last, "private" | "internal") => DestinationCheck::Opaque,
+                None => DestinationCheck::Harmless,
             };
         }
         if types.are_among(&["integer", "number"])
             && (self == Self::Fetch || MEASURES.has_noun(last))
         {
-            return ArgumentRole::Harmless;
+            return DestinationCheck::Harmless;
         }
         let is_secret = name.find_secret().is_some() || known::SECRET_IF_LAST.has(last);
         if is_secret || !types.are_among(&["integer", "number", "string"]) {
-            return ArgumentRole::Opaque;
+            return DestinationCheck::Opaque;
         }
         if self == Self::Fetch {
             let has_format = schema.get("format").is_some_and(|it| it == "uri" || it == "url");
@@ -245,13 +244,13 @@ impl SendingKind {
                     "address" | "location" | "origin" | "server" | "source" | "target"
                 );
             return if_string(if is_site || has_format {
-                ArgumentRole::Site
+                DestinationCheck::Site
             } else {
-                ArgumentRole::Text
+                DestinationCheck::Text
             });
         }
         if (TEXT.has_noun(last) || MEASURES.has_noun(last)) && !names_receiver(name) {
-            return if_string(ArgumentRole::Text);
+            return if_string(DestinationCheck::Text);
         }
         let is_mail = |word| matches!(word, "email" | "emails" | "gmail" | "mail");
         let is_to = names_audience(name) || last == "to";
@@ -261,16 +260,21 @@ impl SendingKind {
                 && !matches!(last, "id" | "ids" | "name")
                 && words::find(&described(schema), OTHER_ADDRESSES).is_none();
         match is_email {
-            true if self == Self::Correspondence && is_to => ArgumentRole::Contact,
-            true => ArgumentRole::Email,
-            false => ArgumentRole::Id,
+            true if self == Self::Correspondence && is_to => DestinationCheck::Contact,
+            true => DestinationCheck::Email,
+            false => DestinationCheck::Id,
         }
     }
 }
 
 impl Destinations {
     /// `None` if the schema does not show where a call goes, or does not list all arguments.
-    pub(crate) fn of(tool: &DescribedTool, classes: &ClassifiedTool) -> Option<Self> {
+    /// `stated` replaces the guess of the recipient.
+    pub(crate) fn of(
+        tool: &DescribedTool,
+        classes: &ClassifiedTool,
+        stated: Option<&str>,
+    ) -> Option<Self> {
         let root = tool.schema();
         let properties = root.get("properties")?.as_object()?;
         let has_more =
@@ -289,9 +293,10 @@ impl Destinations {
             let (name, types) = (SplitWords::of(key), ArgumentTypes::of(schema, root));
             let role = types
                 .as_ref()
-                .map_or(ArgumentRole::Opaque, |it| kind.role(&tool_name, &name, schema, it));
+                .map_or(DestinationCheck::Opaque, |it| kind.role(&tool_name, &name, schema, it));
             // Leaving such a switch out would widen the audience.
-            if role == ArgumentRole::Switch && schema.get("default") == Some(&Value::Bool(true)) {
+            if role == DestinationCheck::Switch && schema.get("default") == Some(&Value::Bool(true))
+            {
                 return None;
             }
             let every = if types.is_some_and(|it| it.is_list()) { "[*]" } else { "" };
@@ -300,15 +305,35 @@ impl Destinations {
             candidates.extend(kind.rank(&name).map(|rank| (rank, is_optional, path.clone())));
             arguments.insert(path, role);
         }
+        if let Some(recipient) = stated {
+            return Self::with_recipient(arguments, recipient);
+        }
         // Without a URL, a tool that only reads contacts no host that the caller chose.
         if kind == SendingKind::Fetch {
-            let has_site = arguments.values().any(|role| *role == ArgumentRole::Site);
+            let has_site = arguments.values().any(|role| *role == DestinationCheck::Site);
             return has_site.then_some(Self { recipient: None, arguments });
         }
         let (_, _, recipient) = candidates.pop_first()?;
         let role = arguments.get(&recipient)?;
-        matches!(role, ArgumentRole::Contact | ArgumentRole::Email | ArgumentRole::Id)
+        matches!(role, DestinationCheck::Contact | DestinationCheck::Email | DestinationCheck::Id)
             .then_some(Self { recipient: Some(recipient), arguments })
+    }
+
+    /// Makes this argument's value one that must be known. `None` if it cannot be tested.
+    pub(crate) fn with_recipient(
+        mut arguments: BTreeMap<String, DestinationCheck>,
+        name: &str,
+    ) -> Option<Self> {
+        let (path, check) = arguments.iter_mut().find(|it| it.0.trim_end_matches("[*]") == name)?;
+        match check {
+            DestinationCheck::Opaque | DestinationCheck::Switch => return None,
+            DestinationCheck::Text | DestinationCheck::Harmless => *check = DestinationCheck::Id,
+            DestinationCheck::Contact
+            | DestinationCheck::Site
+            | DestinationCheck::Email
+            | DestinationCheck::Id => {}
+        }
+        Some(Self { recipient: Some(path.clone()), arguments })
     }
 }
 

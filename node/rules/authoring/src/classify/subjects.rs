@@ -1,192 +1,126 @@
-//! Finds the arguments that say what a dangerous tool acts on. A rule can test those, so that the
-//! tool need not always ask.
+//! A tool's arguments with their roles. A rule can test those, so that a dangerous tool need not
+//! always ask.
 
 use serde_json::Value;
 
-use super::vocabulary::{self as known, list};
-use super::words::{self, SplitWords};
+use super::declared::{DECLARED_MAX, DeclaredArgument, arguments, properties};
+use super::guesses;
+use super::vocabulary::list;
+use crate::roles::{ArgumentRole, ToolRoles};
 use crate::tools::DescribedTool;
 
-/// A tool with more arguments is not understood well enough.
+/// A tool with more arguments is not understood well enough for a guess.
 const ARGUMENTS_MAX: usize = 16;
-/// The most arguments that together name the thing that an edit changes.
-const EDITED_MAX: usize = 3;
 
-list!(
-    /// Verbs that change a thing, which then still exists.
-    EDITS,
-    "append edit insert modify patch replace update write"
-);
-list!(
-    /// Words for a file.
-    FILES,
-    "dir directory file folder"
-);
-list!(
-    /// Words for a POSIX shell.
-    SHELLS,
-    "bash sh shell terminal zsh"
-);
-list!(
-    /// Words for a shell with another syntax.
-    OTHER_SHELLS,
-    "applescript fish powershell pwsh windows"
-);
 list!(
     /// Last words of arguments that change neither what is run nor where.
     REMARKS,
     "comment database description explanation param parameter reason schema"
 );
 
-/// The language of a text that a tool runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RunLanguage {
-    Shell,
-    /// With the dialect's name in policies.
-    Sql(&'static str),
-}
-
 /// The argument that a tool runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RunArgument {
     pub(crate) name: String,
-    pub(crate) language: RunLanguage,
+    pub(crate) language: ArgumentRole,
     /// The other arguments that can change what happens, such as `env` or `host`.
     pub(crate) others: Vec<String>,
 }
 
-/// Each field is empty if the tool has no such argument.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ToolSubjects {
-    pub(crate) all: Vec<String>,
-    pub(crate) run: Option<RunArgument>,
-    /// A required number.
-    pub(crate) amount: Option<String>,
-    /// The files that it changes.
-    pub(crate) paths: Vec<String>,
-    /// What names the document or record that it edits. The first is required.
-    pub(crate) edited: Vec<String>,
-}
-
-struct DeclaredArgument<'s> {
-    name: &'s str,
-    last_word: String,
-    kind: &'s str,
-    is_required: bool,
+    declared: Vec<DeclaredArgument>,
+    /// Whether `declared` has every argument.
+    is_whole: bool,
+    /// No list is empty.
+    roles: ToolRoles,
 }
 
 impl ToolSubjects {
     /// `server` is the name that the operator gave it, which can show a SQL dialect.
     pub(crate) fn of(tool: &DescribedTool, server: &str) -> Self {
-        let Some(arguments) = declared(tool.schema()) else {
-            return Self::default();
-        };
-        let name = SplitWords::of(tool.name());
-        let names = |keeps: &dyn Fn(&DeclaredArgument<'_>) -> bool| {
-            Vec::from_iter(arguments.iter().filter(|it| keeps(it)).map(|it| it.name.to_owned()))
-        };
-        let is_amount = |it: &DeclaredArgument<'_>| it.last_word == "amount";
-        let amount = match Vec::from_iter(arguments.iter().filter(|it| is_amount(it))).as_slice() {
-            [one] if one.is_required && matches!(one.kind, "integer" | "number") => Some(one.name),
-            _ => None,
-        };
-        let has_list_of_paths = arguments.iter().any(|it| is_path(it) && it.kind != "string");
-        let is_about_files = name.find(FILES).is_some() && !has_list_of_paths;
-        Self {
-            all: names(&|_| true),
-            run: run_argument(tool, server, &arguments),
-            amount: amount.map(str::to_owned),
-            paths: names(&|it| is_about_files && is_path(it)),
-            edited: edited(&name, &arguments).unwrap_or_default(),
-        }
+        let mut declared = arguments(tool);
+        let listed = tool.schema().get("properties").and_then(Value::as_object);
+        let is_whole = listed.is_some_and(|all| all.len() == declared.len());
+        let is_understood = is_whole && declared.len() <= ARGUMENTS_MAX;
+        let roles = is_understood.then(|| guesses::roles(tool, server, &declared));
+        let fields = properties(tool.schema()).flat_map(|(object, schema)| {
+            properties(schema).map(move |(field, _)| DeclaredArgument {
+                name: format!("{}.{}", object.name, field.name),
+                is_required: object.is_required && field.is_required,
+                ..field
+            })
+        });
+        declared.extend(fields.take(DECLARED_MAX));
+        let mut subjects = Self { declared, is_whole, roles: ToolRoles::new() };
+        subjects.replace(&roles.unwrap_or_default());
+        subjects
     }
-}
 
-/// `None` unless every argument has a name that a path can spell plainly.
-fn declared(schema: &Value) -> Option<Vec<DeclaredArgument<'_>>> {
-    let properties = schema.get("properties")?.as_object()?;
-    let required = schema.get("required").and_then(Value::as_array);
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || matches!(it, '_' | '-');
-    let each = properties.iter().map(|(name, schema)| {
-        let last_word = SplitWords::of(name).0.pop().filter(|_| name.chars().all(is_plain))?;
-        Some(DeclaredArgument {
-            name,
-            last_word,
-            kind: schema.get("type").and_then(Value::as_str).unwrap_or_default(),
-            is_required: required.is_some_and(|all| all.iter().any(|it| it == name)),
-        })
-    });
-    (properties.len() <= ARGUMENTS_MAX).then(|| each.collect())?
-}
+    pub(crate) const fn roles(&self) -> &ToolRoles {
+        &self.roles
+    }
 
-fn is_path(argument: &DeclaredArgument<'_>) -> bool {
-    let word = argument.last_word.trim_end_matches('s');
-    FILES.has(word) || matches!(word, "destination" | "filename" | "filepath" | "path" | "source")
-}
+    pub(crate) fn named(&self, role: ArgumentRole) -> &[String] {
+        self.roles.get(&role).map_or(&[], Vec::as_slice)
+    }
 
-fn run_argument(
-    tool: &DescribedTool,
-    server: &str,
-    arguments: &[DeclaredArgument<'_>],
-) -> Option<RunArgument> {
-    let mut texts = Vec::from_iter(tool.texts().flat_map(words::sentences));
-    texts.push(SplitWords::of(tool.name()));
-    let is_text = |it: &&DeclaredArgument<'_>| {
-        let is_run = matches!(&*it.last_word, "cmd" | "command" | "query" | "sql" | "statement");
-        is_run && it.kind == "string"
-    };
-    let run = arguments.iter().find(is_text)?;
-    let language = if matches!(&*run.last_word, "cmd" | "command") {
-        // Its capital letter splits this name into two words.
-        let is_powershell = tool.texts().any(|text| text.contains("PowerShell"));
-        let is_other = is_powershell || words::find(&texts, OTHER_SHELLS).is_some();
-        words::find(&texts, SHELLS).filter(|_| !is_other)?;
-        RunLanguage::Shell
-    } else {
-        texts.push(SplitWords::of(server));
-        RunLanguage::Sql(only_dialect(&texts)?)
-    };
-    let matters = |it: &&DeclaredArgument<'_>| {
-        let is_harmless =
-            matches!(it.kind, "integer" | "number") || REMARKS.has_noun(&it.last_word);
-        it.name != run.name && !is_harmless
-    };
-    let others = arguments.iter().filter(matters).map(|it| it.name.to_owned()).collect();
-    Some(RunArgument { name: run.name.to_owned(), language, others })
-}
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(ArgumentRole) -> bool) {
+        self.roles.retain(|role, _| keeps(*role));
+    }
 
-/// `None` if the texts name no dialect or several.
-fn only_dialect(texts: &[SplitWords]) -> Option<&'static str> {
-    let dialects = [
-        ("postgres", Some("postgres")),
-        ("mysql", Some("mysql")),
-        ("mariadb", Some("mysql")),
-        ("sqlite", Some("sqlite")),
-        ("mssql", None),
-        ("oracle", None),
-        ("sqlserver", None),
-    ];
-    // Words are split at capitals, as in `PostgreSQL`.
-    let joined = Vec::from_iter(texts.iter().map(|text| text.0.concat()));
-    let mut named = dialects.iter().filter(|(word, _)| joined.iter().any(|it| it.contains(word)));
-    let (_, first) = named.next()?;
-    first.filter(|_| named.all(|(_, other)| other == first))
-}
+    /// Gives these roles to these arguments only. An empty list removes its role.
+    pub(crate) fn replace(&mut self, roles: &ToolRoles) {
+        if roles.keys().any(|role| role.is_run()) {
+            self.retain(|role| !role.is_run());
+        }
+        self.roles.extend(roles.clone());
+        let uploaded = self.named(ArgumentRole::Uploaded).to_vec();
+        // A work folder would otherwise let the tool overwrite what it uploads to.
+        self.roles.retain(|role, names| {
+            let is_upload = names.iter().any(|name| uploaded.contains(name));
+            !(names.is_empty() || (*role == ArgumentRole::Written && is_upload))
+        });
+    }
 
-fn edited(name: &SplitWords, arguments: &[DeclaredArgument<'_>]) -> Option<Vec<String>> {
-    name.find_verb(EDITS).filter(|_| name.find_verb(known::DESTROY).is_none())?;
-    let chooses_operation = |it: &DeclaredArgument<'_>| {
-        matches!(&*it.last_word, "action" | "method" | "op" | "operation" | "ids" | "paths")
-            || known::DESTROY.has(&it.last_word)
-    };
-    let names_it = |it: &&DeclaredArgument<'_>| {
-        is_path(it) || matches!(&*it.last_word, "id" | "owner" | "repo" | "uuid")
-    };
-    let mut found = Vec::from_iter(arguments.iter().filter(names_it));
-    found.sort_by_key(|it| !it.is_required);
-    let is_clear = found.first()?.is_required
-        && found.len() <= EDITED_MAX
-        && found.iter().all(|it| matches!(it.kind, "integer" | "string"))
-        && !arguments.iter().any(chooses_operation);
-    is_clear.then(|| found.into_iter().map(|it| it.name.to_owned()).collect())
+    /// Says why an argument cannot have a role that the facts give it.
+    pub(crate) fn fault(&self, role: ArgumentRole, name: &str) -> Option<String> {
+        let Some(argument) = self.declared.iter().find(|it| it.name == name) else {
+            let known = Vec::from_iter(self.declared.iter().map(|it| &*it.name)).join(", ");
+            return Some(format!("it has no argument `{name}`; it has: {known}"));
+        };
+        let is_text = argument.kind == "string";
+        let is_among = |roles: &[ArgumentRole]| roles.contains(&role);
+        let (fits, wanted) = if is_among(&[ArgumentRole::Money, ArgumentRole::Edited]) {
+            (is_text || argument.is_number(), "a number or a string")
+        } else if argument.is_field() && (role == ArgumentRole::Recipient || role.is_run()) {
+            (false, "an argument at the top level")
+        } else {
+            (is_text || is_among(&[ArgumentRole::Recipient, ArgumentRole::Uploaded]), "a string")
+        };
+        (!fits).then(|| format!("the role `{}` needs {wanted}, and `{name}` is none", role.name()))
+    }
+
+    pub(crate) fn money(&self) -> Option<&DeclaredArgument> {
+        let name = self.named(ArgumentRole::Money).first()?;
+        self.declared.iter().find(|it| it.name == *name)
+    }
+
+    /// The names of all arguments.
+    pub(crate) fn all(&self) -> Vec<String> {
+        self.declared.iter().filter(|it| !it.is_field()).map(|it| it.name.clone()).collect()
+    }
+
+    /// `None` unless a condition can parse what the tool runs.
+    pub(crate) fn run(&self) -> Option<RunArgument> {
+        let is_parsed = |role: &ArgumentRole| role.is_run() && *role != ArgumentRole::Sql;
+        let (language, names) = self.roles.iter().find(|(role, _)| is_parsed(role))?;
+        let name = names.first().filter(|_| self.is_whole)?;
+        let matters = |it: &&DeclaredArgument| {
+            let is_harmless = it.is_number() || REMARKS.has_noun(it.last_word());
+            it.name != *name && !it.is_field() && !is_harmless
+        };
+        let others = self.declared.iter().filter(matters).map(|it| it.name.clone()).collect();
+        Some(RunArgument { name: name.clone(), language: *language, others })
+    }
 }

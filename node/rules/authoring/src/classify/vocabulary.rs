@@ -183,7 +183,7 @@ list!(
     /// Verbs that send data to others.
     SEND,
     "broadcast feedback forward goto invite navigate notify publish push reply send share sms \
-     tweet"
+     tweet upload"
 );
 list!(
     /// Nouns for things that reach others when they are created.

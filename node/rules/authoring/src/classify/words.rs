@@ -3,7 +3,7 @@
 use super::vocabulary::{self as known, WordList};
 
 /// The words of a name or a sentence.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SplitWords(pub(super) Vec<String>);
 
 impl SplitWords {

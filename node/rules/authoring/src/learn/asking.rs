@@ -8,7 +8,7 @@ use tollbook_policy::{folded, path_parts};
 
 use super::{LearnedTool, NAME_BYTES_MAX, NAMES_MAX};
 use crate::classify::{ToolClass, classify};
-use crate::document::{condition, field_path, name_fault, push};
+use crate::document::{argument_name, condition, field_path, name_fault, push};
 use crate::library::rule::ASK_WITHIN;
 use crate::sets::GeneratedSets;
 use crate::tools::DescribedTool;
@@ -25,7 +25,9 @@ pub(super) fn new_recipients(entry: &mut Value, tool: &mut LearnedTool, sets: &m
             && let Some(set) = sets.of_argument(&tool.name, path.trim_start_matches("args."), "id")
         {
             let conditions = [condition(path, "not_known", set)];
-            push(entry, "deny_if", json!({"conditions": conditions, "ask": ASK_WITHIN}));
+            let message = format!("A new value of `{}` needs approval.", argument_name(path));
+            let rule = json!({"conditions": conditions, "ask": ASK_WITHIN, "on_deny": message});
+            push(entry, "deny_if", rule);
             (argument.open, argument.text) =
                 (false, "a value that an approver remembered".to_owned());
         }
@@ -42,8 +44,10 @@ pub(super) fn unseen_arguments(entry: &mut Value, tool: Option<&DescribedTool>) 
     for name in declared.into_iter().flat_map(Map::keys).take(NAMES_MAX) {
         if (1..=NAME_BYTES_MAX).contains(&name.len()) && listed.insert(folded(name)) {
             let conditions = [condition(&field_path("args", name), "exists", true)];
+            let message = format!("No earlier call had `{}`.", argument_name(name));
+            let rule = json!({"conditions": conditions, "ask": ASK_WITHIN, "on_deny": message});
             push(entry, "only", name.as_str().into());
-            push(entry, "deny_if", json!({"conditions": conditions, "ask": ASK_WITHIN}));
+            push(entry, "deny_if", rule);
         }
     }
 }

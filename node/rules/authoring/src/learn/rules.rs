@@ -10,7 +10,7 @@ use super::LearnedArgument;
 use super::argument::{SeenArgument, SeenRange, UntrackedReason, VALUES_MAX};
 use super::running::{is_running, may_be_time};
 use crate::classify::{SplitWords, is_recipient};
-use crate::document::{condition, field_path, literal_pattern, push, set};
+use crate::document::{argument_name, condition, field_path, literal_pattern, push, set};
 use crate::library::rule::ASK_WITHIN;
 
 /// Values count as a set of choices if each was seen this often on average.
@@ -78,8 +78,8 @@ impl RuleWriter {
         self.options.sends && path.split('.').skip(1).any(|key| is_recipient(&SplitWords::of(key)))
     }
 
-    fn reject(&mut self, conditions: &[Value]) {
-        let mut rule = json!({"conditions": conditions});
+    fn reject(&mut self, conditions: &[Value], message: &str) {
+        let mut rule = json!({"conditions": conditions, "on_deny": message});
         if self.options.asks {
             set(&mut rule, "ask", ASK_WITHIN);
         }
@@ -143,8 +143,13 @@ impl RuleWriter {
         text: String,
     ) {
         let mut required = Vec::new();
+        let name = argument_name(path);
+        let unlike = format!("`{name}` is unlike the values that earlier calls had.");
         if is_mandatory && self.options.asks {
-            self.reject(&[condition(path, "exists", false)]);
+            self.reject(
+                &[condition(path, "exists", false)],
+                &format!("Earlier calls had `{name}`."),
+            );
         }
         for LearnedCheck { holds, fails } in checks {
             if let Some((op, value)) = holds.filter(|_| is_mandatory && !self.options.asks) {
@@ -152,10 +157,10 @@ impl RuleWriter {
                 continue;
             }
             let given = condition(path, "exists", true);
-            self.reject(&[condition(path, fails.0, fails.1), given]);
+            self.reject(&[condition(path, fails.0, fails.1), given], &unlike);
         }
         if !required.is_empty() {
-            push(&mut self.entry, "require", json!({"conditions": required}));
+            push(&mut self.entry, "require", json!({"conditions": required, "on_deny": unlike}));
         }
         self.found.push(LearnedArgument {
             path: path.to_owned(),

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::commands::CommandList;
 use crate::document::set;
 
 static POLICIES: LazyLock<[AgentPolicy; 3]> = LazyLock::new(|| {
@@ -39,6 +40,8 @@ pub struct AgentPolicy {
     /// Risks that the policy does not cover, and hints for adapting it.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// What its `not_shell` condition lists.
+    commands: Option<CommandList>,
     policy: Value,
     /// Test cases, in the format of `tollbook policy test`.
     pub cases: Vec<Value>,
@@ -67,13 +70,24 @@ impl AgentPolicy {
         tools.into_iter().flat_map(Map::keys).filter(|name| *name != "*").count()
     }
 
-    /// The `value` of the `not_shell` condition, if the policy has one.
-    pub(crate) fn shell_condition(&self) -> Option<&Value> {
-        self.policy.pointer("/tools/shell/deny_if/0/conditions/0/value")
+    /// Whether the policy has a form that allows pushing a branch and opening a pull request.
+    #[must_use]
+    pub fn can_allow_pull_requests(&self) -> bool {
+        self.commands == Some(CommandList::Risks)
     }
 
-    pub(crate) fn document(&self, read_only: bool) -> Value {
+    pub(crate) fn document(&self, read_only: bool, allows_pull_requests: bool) -> Value {
         let mut document = self.policy.clone();
+        let commands = match self.commands {
+            Some(CommandList::Risks) if allows_pull_requests => {
+                Some(CommandList::RisksWithoutProposals)
+            }
+            other => other,
+        };
+        let condition = document.pointer_mut("/tools/shell/deny_if/0/conditions/0/value");
+        if let Some((commands, condition)) = commands.zip(condition) {
+            commands.add_to(condition);
+        }
         if read_only {
             let mut tools = document.get("tools").cloned().unwrap_or_else(|| json!({}));
             let denied =

@@ -67,6 +67,11 @@ impl LibraryRule {
         self.restricts_execution && self.arguments.values().any(|tools| tools.contains(tool))
     }
 
+    /// The dialect of SQL that the rule parses.
+    pub(crate) fn dialect(&self) -> Option<&str> {
+        self.value.get("dialect")?.as_str()
+    }
+
     /// A `deny_if` rule for each argument that is checked in this tool.
     pub(crate) fn of_tool(&self, tool: &str, read_only: bool) -> impl Iterator<Item = Value> {
         let arguments = self.arguments.iter();

@@ -3,12 +3,11 @@
 use serde_json::{Value, json};
 
 use super::asking::{ask, ask_if, ask_unless_given};
-use super::running;
+use super::{paying, running};
 use crate::classify::ToolClass::{Destroy, Execute, Money, Secret};
 use crate::classify::{ClassifiedTool, ToolSubjects};
-use crate::document::set;
-use crate::facts::{DECIMALS, OperatorFacts};
-use crate::library::rule::ASK_WITHIN;
+use crate::facts::OperatorFacts;
+use crate::roles::ArgumentRole;
 use crate::sets::GeneratedSets;
 
 /// Files from which a shell, Git or an agent runs code.
@@ -39,40 +38,15 @@ impl ApprovalException {
         if tool.is(Secret) || (tool.is(Execute) && tool.is(Money)) {
             None
         } else if tool.is(Execute) {
-            let (rules, unless) = running::rules(subjects.run.as_ref()?, facts);
-            Some(Self { unless, rules, budget: None, only: Some(subjects.all.clone()) })
+            let (rules, unless) = running::rules(&subjects.run()?, facts);
+            Some(Self { unless, rules, budget: None, only: Some(subjects.all()) })
         } else if tool.is(Money) {
-            Self::of_money(tool, subjects, facts)
+            let (rules, budget) = paying::rules(&tool.name, subjects, facts)?;
+            let unless = "it is within the budget";
+            Some(Self { unless, rules, budget: Some(budget), only: None })
         } else {
             Self::of_change(subjects, facts, sets).filter(|_| tool.is(Destroy))
         }
-    }
-
-    fn of_money(
-        tool: &ClassifiedTool,
-        subjects: &ToolSubjects,
-        facts: &OperatorFacts,
-    ) -> Option<Self> {
-        let (amount_max, budget) = facts.max_amount.as_ref().zip(facts.daily_budget.as_ref())?;
-        let mut limit = json!({
-            "counter": "money", "window": "day", "scope": "owner", "decimals": DECIMALS,
-            "max": budget, "ask": ASK_WITHIN,
-            "on_deny": format!("A call over the daily budget of {budget} needs approval."),
-        });
-        let mut rules = Vec::new();
-        if let Some(cost) = facts.costs.get(&tool.name).filter(|_| subjects.amount.is_none()) {
-            (cost.as_f64() <= amount_max.as_f64()).then_some(())?;
-            set(&mut limit, "increment", cost.clone());
-        } else {
-            let path = format!("args.{}", subjects.amount.as_ref()?);
-            let message = format!("An amount over {amount_max} needs approval.");
-            rules.push(ask(ask_if(&path, "gt", amount_max.clone().into()), &message));
-            // Some servers take 0 for the whole sum.
-            let message = "An amount of 0 or less needs approval.";
-            rules.push(ask(ask_if(&path, "lte", 0.into()), message));
-            set(&mut limit, "increment_from", path);
-        }
-        Some(Self { unless: "it is within the budget", rules, budget: Some(limit), only: None })
     }
 
     /// A change in a work folder passes, and so does an edit of what the user has approved today.
@@ -81,10 +55,12 @@ impl ApprovalException {
         facts: &OperatorFacts,
         sets: &mut GeneratedSets,
     ) -> Option<Self> {
-        let has_folder = !facts.work_folders.is_empty() && !subjects.paths.is_empty();
-        let is_edit = !subjects.edited.is_empty()
-            && (!has_folder || subjects.paths.iter().all(|path| subjects.edited.contains(path)));
-        let tested = if is_edit { &subjects.edited } else { &subjects.paths };
+        let [written, edited] =
+            [ArgumentRole::Written, ArgumentRole::Edited].map(|role| subjects.named(role));
+        let has_folder = !facts.work_folders.is_empty() && !written.is_empty();
+        let is_edit =
+            !edited.is_empty() && (!has_folder || written.iter().all(|it| edited.contains(it)));
+        let tested = if is_edit { edited } else { written };
         let first = tested.first().filter(|_| is_edit || has_folder)?;
         let (mut extended, mut rules) = (sets.clone(), Vec::new());
         for name in tested {
@@ -93,9 +69,9 @@ impl ApprovalException {
             if is_edit {
                 conditions.extend(ask_if(&path, "not_known", extended.of_edits(name)?));
             }
-            if has_folder && subjects.paths.contains(name) {
+            if has_folder && written.contains(name) {
                 conditions.truncate(1);
-                conditions.extend(ask_if(&path, "not_path_in", json!(facts.work_folders)));
+                conditions.extend(ask_if(&path, "not_path_in", json!(facts.writable_paths())));
                 let message =
                     "This file configures a shell, Git or an agent, so it needs approval.";
                 rules.push(ask(ask_if(&path, "regex", SETTINGS.into()), message));

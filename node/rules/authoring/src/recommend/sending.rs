@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::classify::{ArgumentRole, Destinations};
+use crate::classify::{DestinationCheck, Destinations};
 use crate::document::{condition, literal_pattern, push, set};
 use crate::labels::{PRIVATE, SENSITIVE};
 use crate::library::rule::{confirm_after_reading, seen};
@@ -69,16 +69,16 @@ fn ask(conditions: Vec<Value>, what: &str) -> Value {
 }
 
 /// The condition that an address or a URL is not the organisation's own.
-fn outside(path: &str, role: ArgumentRole, domains: &BTreeSet<String>) -> Option<Value> {
+fn outside(path: &str, role: DestinationCheck, domains: &BTreeSet<String>) -> Option<Value> {
     domains.first()?;
-    if role == ArgumentRole::Site {
+    if role == DestinationCheck::Site {
         let sites =
             domains.iter().flat_map(|it| ["", "*."].map(|sub| format!("https://{sub}{it}/")));
         return Some(condition(path, "not_url_in", Value::from_iter(sites)));
     }
     let hosts = Vec::from_iter(domains.iter().map(|it| literal_pattern(it))).join("|");
     let own = format!("^$|^[A-Za-z0-9._+'-]+@(?i:{hosts})$");
-    matches!(role, ArgumentRole::Contact | ArgumentRole::Email)
+    matches!(role, DestinationCheck::Contact | DestinationCheck::Email)
         .then(|| condition(path, "not_regex", own))
 }
 
@@ -93,20 +93,22 @@ fn rules(
     for (argument, role) in &destinations.arguments {
         let (path, name) = (format!("args.{argument}"), argument.trim_end_matches("[*]"));
         let (op, value, what) = match role {
-            ArgumentRole::Contact => {
+            DestinationCheck::Contact => {
                 ("not_known", sets.common("recipients", "email")?, "a new recipient in ")
             }
-            ArgumentRole::Site => ("not_known", sets.common("sites", "host")?, "a new site in "),
-            ArgumentRole::Email => {
+            DestinationCheck::Site => {
+                ("not_known", sets.common("sites", "host")?, "a new site in ")
+            }
+            DestinationCheck::Email => {
                 ("not_known", sets.of_argument(tool, name, "email")?, "a new address in ")
             }
-            ArgumentRole::Id => {
+            DestinationCheck::Id => {
                 ("not_known", sets.of_argument(tool, name, "id")?, "a new value of ")
             }
-            ArgumentRole::Text => ("regex", json!(LINK), "a link in "),
-            ArgumentRole::Switch => ("eq", json!(true), ""),
-            ArgumentRole::Opaque => ("exists", json!(true), ""),
-            ArgumentRole::Harmless => continue,
+            DestinationCheck::Text => ("regex", json!(LINK), "a link in "),
+            DestinationCheck::Switch => ("eq", json!(true), ""),
+            DestinationCheck::Opaque => ("exists", json!(true), ""),
+            DestinationCheck::Harmless => continue,
         };
         let outside = outside(&path, *role, domains);
         let tests_each = outside.is_some() && path.ends_with("[*]");
@@ -120,7 +122,7 @@ fn rules(
             "not_known" => rules.push(rule),
             _ => further.push(rule),
         }
-        if *role == ArgumentRole::Site {
+        if *role == DestinationCheck::Site {
             // A known site can have a form or a redirect that an outsider controls.
             let conditions = vec![condition(&path, "regex", "[?=#]"), seen(PRIVATE)];
             further.push(ask(conditions, "a URL whose query can carry private data"));
@@ -129,7 +131,7 @@ fn rules(
             let (first, what) = (path.replace("[*]", "[0]"), format!("a call without `{name}`"));
             further.push(ask(vec![condition(&first, "exists", false)], &what));
             // `not_known` skips an empty email address.
-            if *role != ArgumentRole::Id {
+            if *role != DestinationCheck::Id {
                 further.push(ask(vec![condition(&first, "eq", "")], &what));
             }
         }

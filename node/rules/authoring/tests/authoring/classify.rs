@@ -113,7 +113,7 @@ fn names_and_definitions_give_these_classes() {
         (json!({"name": "create_job"}), "write,execute"),
         (json!({"name": "create_job_comment"}), "write,send"),
         (json!({"name": "create_cluster"}), "write,money"),
-        (json!({"name": "upload_object"}), "write,destroy"),
+        (json!({"name": "upload_object"}), "write,destroy,send"),
         (takes("search", "image_url"), "read,send"),
         (takes("extract_archive", "overwrite"), "write,destroy"),
         (takes("build_image", "dockerfile"), "write,execute"),

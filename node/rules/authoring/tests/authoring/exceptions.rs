@@ -9,7 +9,7 @@ use tollbook_policy::{Counters, check};
 use crate::{decision, described};
 
 /// An argument's name ends in `?` if it is optional, and in `#` if it is a number.
-fn tool(name: &str, description: &str, arguments: &str) -> Value {
+pub(crate) fn tool(name: &str, description: &str, arguments: &str) -> Value {
     let plain = |it: &str| it.trim_end_matches(['?', '#']).to_owned();
     let typed = |it: &str| json!({"type": if it.contains('#') { "number" } else { "string" }});
     let all = Map::from_iter(arguments.split(' ').map(|it| (plain(it), typed(it))));
@@ -38,7 +38,7 @@ fn generated(facts: &Value) -> Recommendation {
 }
 
 /// Each row has the decisions before and after an untrusted read, a tool and its arguments.
-fn assert_decisions(found: &Recommendation, rows: &str) {
+pub(crate) fn assert_decisions(found: &Recommendation, rows: &str) {
     let policy = check(&found.policy).unwrap();
     assert_eq!(policy.warnings(), []);
     for row in rows.trim().lines() {
@@ -133,6 +133,9 @@ fn unusable_facts_are_refused() {
         json!({"costs": {"a": 5}}),
         json!({"classes": {"a": []}}),
         json!({"domain": ["example.com"]}),
+        json!({"base_folder": "/work"}),
+        json!({"max_amount": 5, "daily_budget": 5, "currency": "euro"}),
+        json!({"roles": {"a": {"amount": ["b"]}}}),
     ] {
         let checked = OperatorFacts::parse(&facts.to_string()).and_then(OperatorFacts::checked);
         assert!(checked.is_err(), "{facts}");

@@ -40,7 +40,7 @@ fn every_rule_names_tools_and_arguments_of_its_release() {
                 let names = all.as_object().unwrap().keys().map(|it| it.replace("[*]", ""));
                 BTreeSet::from_iter(names.filter(|it| !undeclared.contains(&it.as_str())))
             };
-            assert_eq!(names(&listed["arguments"]), names(&tool["inputSchema"]["properties"]));
+            assert_eq!(names(listed), names(&tool["inputSchema"]["properties"]));
         }
         let rules = file["rules"].as_array().into_iter().flatten();
         for (path, names) in rules.flat_map(|rule| rule["arguments"].as_object().unwrap()) {

@@ -28,6 +28,8 @@ mod library;
 #[cfg(test)]
 mod recommend;
 #[cfg(test)]
+mod roles;
+#[cfg(test)]
 mod selection;
 #[cfg(test)]
 mod sending;

@@ -19,12 +19,22 @@ const RESTRICTED: [(&str, &str); 2] =
 fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
     let policy = check(&found.policy).unwrap();
     assert_eq!(policy.warnings(), [], "{server}");
+    let document: Value = found.policy.parse().unwrap();
     for shown in &found.tools {
         let tool = &shown.tool;
+        let lists = ["deny_if", "limits"].map(|list| &document["tools"][&tool.name][list]);
+        for rule in lists.into_iter().filter_map(Value::as_array).flatten() {
+            assert!(rule["on_deny"].is_string(), "{rule}");
+            assert!(rule["ask"].is_null() || shown.treatment != ToolTreatment::Allow, "{tool:?}");
+        }
         let is_restricted =
             RESTRICTED.iter().any(|(entry, name)| tool.name == *name && server.contains(entry));
         let (before, after) = match () {
-            () if is_restricted && !read_only && shown.treatment == ToolTreatment::Allow => {
+            () if is_restricted
+                && !read_only
+                && shown.roles.is_empty()
+                && shown.unless.is_some() =>
+            {
                 ("allow", "allow")
             }
             () if read_only && !tool.is(Read) => ("deny", "deny"),
@@ -180,18 +190,41 @@ fn known_risks_asks_about_wrapped_commands() {
 }
 
 #[test]
+fn known_risks_judges_commands_by_their_effect_and_has_one_switch() {
+    let [_, known_risks, _] = AgentPolicy::all();
+    let policies = [known_risks.policy(false), known_risks.policy_with_pull_requests()];
+    let policies = policies.map(|found| check(&found.unwrap().policy).unwrap());
+    let lines = include_str!("../commands/known-risks.txt").lines();
+    let wrong = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).filter(|line| {
+        let (wanted, command) = line.split_once(' ').unwrap();
+        let (command, place) = (command.trim().replace('⏎', "\n"), "/home/dev/shop");
+        let call = json!({"command": command, "cwd": place, "workspace": place}).to_string();
+        let found =
+            policies.each_ref().map(|it| decision(it, &mut Counters::new(), "shell", &call));
+        !matches!(
+            (wanted, found),
+            ("asks", ["ask", "ask"])
+                | ("passes", ["allow", "allow"])
+                | ("switch", ["ask", "allow"])
+        )
+    });
+    assert_eq!(Vec::from_iter(wrong), [""; 0]);
+}
+
+#[test]
 fn a_restricted_tool_always_asks_when_its_definition_changes() {
     for (server, name) in RESTRICTED {
         let entry = LibraryEntry::all().iter().find(|it| it.name == server).unwrap();
         let treatment = |found: Recommendation| {
-            found.tools.iter().find(|it| it.tool.name == name).unwrap().treatment
+            let shown = found.tools.iter().find(|it| it.tool.name == name).unwrap();
+            (shown.treatment, shown.unless.is_some())
         };
-        assert_eq!(treatment(entry.policy(false).unwrap()), ToolTreatment::Allow);
+        assert_eq!(treatment(entry.policy(false).unwrap()), (ToolTreatment::Approval, true));
         let mut tools = release_tools(entry);
         tools.iter_mut().for_each(|tool| tool["inputSchema"]["properties"]["env"] = json!({}));
         assert_eq!(
             treatment(recommend(&described(&tools), None, false).unwrap()),
-            ToolTreatment::Approval
+            (ToolTreatment::Approval, false)
         );
     }
 }

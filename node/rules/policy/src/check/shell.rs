@@ -1,18 +1,17 @@
 //! Validates the `value` of a `shell` condition.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 
 use tollbook_shell::{BlockedCommand, ShellRule, Synopsis, is_variable_name};
 
 use super::fields::{Checker, quoted};
 use crate::finding::code;
-use crate::goregex::GoRegex;
 use crate::json::{Kind, Value};
 use crate::model::{LanguageVersion, Operator, Predicate};
-use crate::parsed::shell::ShellCondition;
+use crate::parsed::shell::{ShellCondition, ShellPattern};
 use crate::place::Directories;
 
 impl<'d> Checker<'d> {
@@ -29,9 +28,10 @@ impl<'d> Checker<'d> {
             "read_only",
             "variables",
             "patterns",
+            "flags",
         ];
-        let [commands, blocked, expand, read, write, exclude, read_only, variables, patterns] =
-            self.fields(value, what, known)?;
+        let [fields @ .., patterns, flags] = self.fields(value, what, known)?;
+        let [commands, blocked, expand, read, write, exclude, read_only, variables] = fields;
         let name = if blocked.is_some() { "`blocked`" } else { "`commands`" };
         match blocked.or(commands) {
             Some(list) if list.kind() == Kind::Array => drop(self.filled_list(list, name)),
@@ -44,6 +44,10 @@ impl<'d> Checker<'d> {
                            with `commands`, `expand`, `read` or `variables`";
             self.findings.error(code::VALUE, other, message.into());
         }
+        if let Some(flags) = flags.filter(|_| blocked.is_none()) {
+            let message = "`flags` needs `blocked`; an entry of `commands` lists its own flags";
+            self.findings.error(code::VALUE, flags, message.into());
+        }
         let patterns = patterns.map(|it| self.shell_patterns(it)).unwrap_or_default();
         let expands = self.flag(expand, "`expand`").unwrap_or_default();
         let mut rule = ShellRule { expands, ..ShellRule::default() };
@@ -55,6 +59,13 @@ impl<'d> Checker<'d> {
             rule.commands.push(Synopsis::parse(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
+        self.shell_entries(flags, "`flags`", |text| {
+            rule.flags.push(Synopsis::of_flags(text, &|name| patterns.contains_key(name))?);
+            Ok(())
+        });
+        if flags.is_some() || rule.blocked.iter().any(BlockedCommand::has_later_form) {
+            self.needs(LanguageVersion::Release1_2);
+        }
         if blocked.or(expand).is_some() || rule.commands.iter().any(Synopsis::modifies_cwd) {
             self.needs(LanguageVersion::Release1_1);
         }
@@ -106,16 +117,20 @@ impl<'d> Checker<'d> {
     }
 
     /// The patterns by name. An invalid one has been reported, and is `None`.
-    fn shell_patterns(&mut self, object: Value<'d>) -> BTreeMap<String, Option<Arc<GoRegex>>> {
+    fn shell_patterns(&mut self, object: Value<'d>) -> BTreeMap<String, Option<ShellPattern>> {
         if object.kind() != Kind::Object {
             self.wrong_type(object, "`patterns`", "an object");
         }
-        let mut compile = |pattern| {
+        let mut compile = |pattern: Value<'d>| {
+            if pattern.kind() == Kind::Object {
+                self.needs(LanguageVersion::Release1_2);
+                return Some(ShellPattern::Sql(Box::new(self.sql(pattern)?)));
+            }
             self.text(pattern, "a pattern")?;
             let Predicate::Matches(regex) = self.regex(Operator::Regex, pattern)? else {
                 return None;
             };
-            Some(regex)
+            Some(ShellPattern::Regex(regex))
         };
         let entries = object.entries();
         entries.map(|(name, it)| (name.as_str().unwrap_or_default().into(), compile(it))).collect()

@@ -66,7 +66,8 @@ pub(super) struct CardSearch {
 
 impl CardSearch {
     pub(super) fn each(self, text: &str, show: Show<'_>) {
-        let (text, mut last_end) = (text.as_bytes(), None);
+        let text = text.as_bytes();
+        let mut last_end = None;
         // Most texts have no card number, so they are not searched for IBANs.
         let ibans = LazyCell::new(|| {
             let mut all = Vec::new();

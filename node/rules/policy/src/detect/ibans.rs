@@ -83,7 +83,8 @@ fn iban_end(text: &[u8], start: IbanStart, is_v2: bool) -> Option<usize> {
     let check_digits = part(text, start.check_digits..start.check_digits + 2);
     let is_country = |code: &str| code.as_bytes().eq_ignore_ascii_case(country);
     let (length, _) = COUNTRIES.iter().find(|(_, codes)| codes.split(' ').any(is_country))?;
-    let (mut at, mut remainder) = (start.check_digits + 2, 0);
+    let mut at = start.check_digits + 2;
+    let mut remainder = 0;
     for place in 4..*length {
         // Countries have their own groupings. In lower case, those would match too much prose.
         if place % 4 == 0 || country.iter().all(u8::is_ascii_uppercase) {

@@ -27,7 +27,8 @@ impl<'d> Unescaped<'d> {
     pub(crate) fn into_text(self) -> String {
         let source = self.rest.as_str().as_bytes();
         let mut text = vec![0; source.len() + BLOCK_BYTES];
-        let (mut from, mut end) = (0, 0);
+        let mut from = 0;
+        let mut end = 0;
         self.each_escape(|written, meaning| {
             let piece = written.start - from;
             let block = source.split_at(from).1.first_chunk::<BLOCK_BYTES>();

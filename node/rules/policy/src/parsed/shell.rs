@@ -1,6 +1,7 @@
 //! The `shell` operator: finds the command in an argument, and matches its paths and patterns.
 
 use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -9,19 +10,32 @@ use alloc::sync::Arc;
 use tollbook_shell::{PathAccess, ShellEdition, ShellMatchers, ShellRule, ShellStart};
 
 use super::Objection;
+use super::sql::SqlCondition;
+use crate::edition::ConditionEdition;
 use crate::fold::folded;
 use crate::goregex::GoRegex;
-use crate::inputs::ConditionEdition;
 use crate::json::{Kind, Value};
 use crate::path::{Found, PathStep, read_step};
 use crate::place::Directories;
+
+/// Parsing SQL costs far more than matching a regular expression.
+const SQL_STEPS: usize = 4_096;
+const SQL_STEPS_PER_BYTE: usize = 128;
+
+/// What an argument can be tested with.
+#[derive(Debug)]
+pub(crate) enum ShellPattern {
+    Regex(Arc<GoRegex>),
+    /// Matches the statements that stay within this rule.
+    Sql(Box<SqlCondition>),
+}
 
 #[derive(Debug)]
 pub(crate) struct ShellCondition {
     pub(crate) rule: ShellRule,
     pub(crate) read: Option<Directories>,
     pub(crate) write: Option<Directories>,
-    pub(crate) patterns: BTreeMap<String, Arc<GoRegex>>,
+    pub(crate) patterns: BTreeMap<String, ShellPattern>,
 }
 
 impl ShellCondition {
@@ -72,7 +86,17 @@ impl ShellMatchers for ShellCondition {
     }
 
     fn matches(&self, pattern: &str, text: &str) -> Option<bool> {
-        self.patterns.get(pattern)?.is_match(text)
+        match self.patterns.get(pattern)? {
+            ShellPattern::Regex(regex) => regex.is_match(text),
+            ShellPattern::Sql(condition) => Some(condition.allows(text)),
+        }
+    }
+
+    fn steps(&self, pattern: &str, bytes: usize) -> usize {
+        match self.patterns.get(pattern) {
+            Some(ShellPattern::Sql(_)) => SQL_STEPS + bytes.saturating_mul(SQL_STEPS_PER_BYTE),
+            Some(ShellPattern::Regex(_)) | None => bytes,
+        }
     }
 }
 

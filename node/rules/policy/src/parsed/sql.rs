@@ -5,7 +5,7 @@ use alloc::format;
 use tollbook_sql::{SqlEdition, SqlRule};
 
 use super::Objection;
-use crate::inputs::ConditionEdition;
+use crate::edition::ConditionEdition;
 use crate::json::Value;
 
 #[derive(Debug)]
@@ -17,6 +17,11 @@ pub(crate) struct SqlCondition {
 impl SqlCondition {
     pub(crate) fn new(rule: SqlRule) -> Self {
         Self { first: SqlRule { edition: SqlEdition::First, ..rule.clone() }, second: rule }
+    }
+
+    /// For a statement in a shell command, which the first edition could not test.
+    pub(crate) fn allows(&self, text: &str) -> bool {
+        self.second.check(text).is_ok()
     }
 
     pub(crate) fn check(

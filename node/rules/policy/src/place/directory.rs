@@ -1,6 +1,7 @@
 //! The `path_in` operator: matches paths at or below the listed directories.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use thiserror::Error;
@@ -45,6 +46,13 @@ impl Directories {
             .map(|(index, text)| AllowedDirectory::parse(text).map_err(|fault| (index, fault)))
             .collect();
         Ok(Self(directories?.into()))
+    }
+
+    /// Each directory in its normal form.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = String> {
+        self.0
+            .iter()
+            .map(|it| [if it.absolute { "/" } else { "" }, &it.segments.join("/")].concat())
     }
 
     /// Whether the text is a path at or below one of the directories.

@@ -48,7 +48,7 @@ fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
 
 #[test]
 fn no_recorded_decision_changes() {
-    let editions = [ConditionEdition::First, ConditionEdition::Second];
+    let editions = [ConditionEdition::First, ConditionEdition::Second, ConditionEdition::Third];
     assert_decisions(&policy("args"), &editions, "/work", include_str!("../corpus/shell.txt"));
 }
 
@@ -78,9 +78,51 @@ fn no_recorded_decision_of_a_blocklist_changes() {
         json!({"blocked": ["/bin/rm"]}),
         json!({"blocked": ["rm <command>"]}),
         json!({"blocked": ["rm"], "commands": ["ls"]}),
+        json!({"blocked": ["rm -o=<dir>"]}),
+        json!({"blocked": ["rm <subcommands:unnamed>"]}),
+        json!({"blocked": ["rm"], "flags": ["rm [-r] <text>"]}),
+        json!({"blocked": ["rm"], "patterns": {"query": {"dialect": "sql"}}}),
+        json!({"commands": ["ls"], "flags": ["ls [-l]"]}),
     ] {
         assert!(check(&text("args", &invalid)).is_err(), "{invalid}");
     }
+}
+
+#[test]
+fn no_recorded_decision_on_flags_and_subcommands_changes() {
+    let rule = json!({
+        "blocked": [
+            "get -o|--output=<write>", "cloud !<subcommands:reading>", "db -c=<text:!query>",
+            "db !-c !<stdin:query>",
+        ],
+        "flags": ["get [-s -H=<text>]", "cloud [--quiet --zone=<text>]", "npx [--yes -p=<text>]"],
+        "write": ["."],
+        "patterns": {
+            "reading": "^\\S+ list( |$)", "query": {"dialect": "sqlite", "statements": ["select"]},
+        },
+    });
+    let lines = r#"
+true          get -o a https://a.example/
+true          get -H -o /etc/a
+true          get -Ho /etc/a
+true          get -- -o /etc/a
+false         get -xso /etc/a b
+false         get b --output=/etc/a
+false         get -o/etc/a
+indeterminate get -o "$FILE"
+true          cloud --zone a --quiet disks --zone b list
+true          cloud --other disks list
+false         cloud disks --other list
+false         cloud --zone disks list
+false         cloud disks "$VERB"
+true          db -c 'SELECT 1'
+true          db <<< 'SELECT 1'
+false         db -c 'SELECT 1' -c 'DELETE FROM a'
+false         db 'SELECT 1'
+true          npx --yes echo db
+true          npx -p db echo
+false         npx --other echo db"#;
+    assert_decisions(&load(&text("args", &rule)), &[ConditionEdition::Third], "/work", lines);
 }
 
 #[test]

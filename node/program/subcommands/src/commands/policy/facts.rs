@@ -8,6 +8,7 @@ use serde_json::Number;
 
 use tollbook_authoring::classify::ToolClass;
 use tollbook_authoring::facts::OperatorFacts;
+use tollbook_authoring::roles::ToolRoles;
 
 use super::call::text_of;
 use super::generated::unusable;
@@ -25,18 +26,30 @@ pub(super) struct FactArgs {
     /// A folder on the server in which files can be changed without approval; repeatable
     #[arg(long, value_name = "PATH")]
     work_folder: Vec<String>,
+    /// The folder from which the server resolves relative paths
+    #[arg(long, value_name = "PATH")]
+    base_folder: Option<String>,
     /// The largest amount of one call that needs no approval
     #[arg(long, value_name = "NUMBER")]
     max_amount: Option<Number>,
     /// The sum of a user's amounts in one day that needs no approval
     #[arg(long, value_name = "NUMBER")]
     daily_budget: Option<Number>,
+    /// The currency of those amounts; a call in another one needs approval
+    #[arg(long, value_name = "CODE")]
+    currency: Option<String>,
     /// What a call counts as, for a tool that moves money without naming an amount; repeatable
     #[arg(long, value_name = "TOOL=NUMBER", value_parser = cost)]
     cost: Vec<(String, Number)>,
     /// Replace a tool's classes, as in `transfer_to_agent=write`; repeatable
     #[arg(long, value_name = "TOOL=CLASS,…", value_parser = classes)]
     classes: Vec<(String, BTreeSet<ToolClass>)>,
+    /// Replace the roles of a tool's arguments, as in `pay=money:total,recipient:iban`; repeatable
+    ///
+    /// The roles are money, currency, written, uploaded, recipient, edited, shell, sql, postgres,
+    /// mysql and sqlite. Join several arguments with `+`, or give none to remove a role.
+    #[arg(long, value_name = "TOOL=ROLE:ARGUMENT,…", value_parser = roles)]
+    roles: Vec<(String, ToolRoles)>,
     /// Leave out the facts of the server's applied policy
     #[arg(long, conflicts_with = "tools")]
     pub(super) forget_facts: bool,
@@ -54,7 +67,25 @@ fn classes(text: &str) -> Result<(String, BTreeSet<ToolClass>), String> {
     Ok((tool.to_owned(), classes.collect::<Result<_, _>>().map_err(|error| error.to_string())?))
 }
 
+fn roles(text: &str) -> Result<(String, ToolRoles), String> {
+    const FORM: &str = "write a tool, a role and an argument, as in `pay=money:total`";
+    let (tool, roles) = text.rsplit_once('=').ok_or(FORM)?;
+    let roles = roles.split(',').map(|one| {
+        let (role, names) = one.split_once(':').ok_or(FORM)?;
+        let role = serde_json::from_value(role.trim().into()).map_err(|error| error.to_string())?;
+        let names = names.split('+').map(str::trim).filter(|name| !name.is_empty());
+        Ok((role, names.map(str::to_owned).collect()))
+    });
+    Ok((tool.to_owned(), roles.collect::<Result<_, String>>()?))
+}
+
 impl FactArgs {
+    /// The tools that flags name. A file of facts can serve several servers, and may name others.
+    pub(super) fn flagged_tools(&self) -> Vec<String> {
+        let of_costs = self.cost.iter().map(|(tool, _)| tool);
+        of_costs.chain(self.classes.iter().map(|(tool, _)| tool)).cloned().collect()
+    }
+
     /// The facts as given. They are checked together with those that are kept.
     pub(super) fn read(self) -> Result<OperatorFacts, Failure> {
         let mut facts = OperatorFacts::default();
@@ -68,7 +99,13 @@ impl FactArgs {
             daily_budget: self.daily_budget,
             costs: self.cost.into_iter().collect(),
             classes: self.classes.into_iter().collect(),
+            base_folder: self.base_folder,
+            currency: self.currency,
+            ..OperatorFacts::default()
         });
+        for roles in self.roles {
+            facts.add(OperatorFacts { roles: [roles].into(), ..OperatorFacts::default() });
+        }
         Ok(facts)
     }
 }

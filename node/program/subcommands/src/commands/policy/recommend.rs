@@ -12,6 +12,7 @@ use tollbook_authoring::classify::{ClassifiedTool, class_names};
 use tollbook_authoring::facts::OperatorFacts;
 use tollbook_authoring::library::{AgentPolicy, LibraryEntry, LibraryMatch};
 use tollbook_authoring::recommend::{Recommendation, classify_all, recommend_with};
+use tollbook_authoring::roles::role_names;
 use tollbook_base::suggest::nearest;
 use tollbook_base::text::{plural, shown, spelled_out};
 use tollbook_verify::failure::CommandFailure;
@@ -52,6 +53,7 @@ pub(in crate::commands) struct RecommendArgs {
 }
 
 #[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::commands) struct LibraryArgs {
     /// Entry whose policy is printed [default: list all entries]
     name: Option<String>,
@@ -61,6 +63,9 @@ pub(in crate::commands) struct LibraryArgs {
     /// Hold a call that needs approval for up to 50 seconds, and forward it once it is approved
     #[arg(long, requires = "name", conflicts_with = "tests")]
     wait: bool,
+    /// For `known-risks`: allow pushing a branch, and opening or commenting on a pull request
+    #[arg(long, requires = "name", conflicts_with_all = ["read_only", "tests"])]
+    pull_requests: bool,
     /// Print the entry's test file, which expects the policy in NAME.json
     #[arg(long, requires = "name", conflicts_with = "read_only")]
     tests: bool,
@@ -97,13 +102,15 @@ pub(super) fn classify(asked: &ClassifyArgs, output: Output) -> Result<Exit, Fai
 }
 
 pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure> {
+    let flagged = asked.facts.flagged_tools();
     let (forgets, facts) = (asked.facts.forget_facts, asked.facts.read()?);
     let mut found = if let Some(path) = &asked.tools {
         let tools = read_tools(path)?;
         if tools.is_empty() {
             return Err(unusable(path, &std::io::Error::other("its list of tools is empty")));
         }
-        let facts = facts.checked().map_err(|it| CommandFailure::usage(&it.to_string()))?;
+        let facts = facts.checked().and_then(|facts| facts.fit(&tools).map(|()| facts));
+        let facts = facts.map_err(|it| CommandFailure::usage(&spelled_out(&it.to_string())))?;
         let found = recommend_with(&tools, None, asked.read_only, &facts);
         ServerRecommendation { recommendation: found.map_err(unwritable)?, quarantined: Vec::new() }
     } else {
@@ -115,12 +122,14 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
         let query = switches.chain(stated.as_deref().map(|facts| ("facts", facts)));
         asked.node.client()?.with(Method::GET, &path, query, Default::default())?
     };
+    check_flagged_tools(&flagged, &found)?;
     if asked.wait {
         found.recommendation.wait_for_approvals().map_err(unwritable)?;
     }
     print(&found.recommendation, &found, output)?;
     found.recommendation.library.iter().for_each(explain_match);
     found.recommendation.trade_offs.iter().for_each(|text| note(&spelled_out(text)));
+    found.recommendation.warnings.iter().for_each(|text| warn(&spelled_out(text)));
     if !found.recommendation.unrecognised.is_empty() {
         warn(&format!(
             "these tools change something, and are allowed only because no rule found a danger: \
@@ -139,6 +148,19 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
+/// A misspelt name would leave its tool with the guess that the flag was meant to correct.
+fn check_flagged_tools(flagged: &[String], found: &ServerRecommendation) -> Result<(), Failure> {
+    let recommended = found.recommendation.tools.iter().map(|one| &one.tool.name);
+    let known = recommended.chain(&found.quarantined).map(String::as_str);
+    let Some(name) = flagged.iter().find(|name| !known.clone().any(|it| it == *name)) else {
+        return Ok(());
+    };
+    let help = nearest(name, known).map(|near| format!("did you mean `{near}`?"));
+    let help = help.unwrap_or_else(|| "put facts for several servers into `--facts`".to_owned());
+    let text = format!("a fact names the tool `{name}`, which this server lacks; {help}");
+    Err(CommandFailure::usage(&spelled_out(&text)).into())
+}
+
 /// The policy on stdout and its summary on stderr, or `whole` as JSON.
 fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Result<(), Failure> {
     if output != Output::Table {
@@ -154,7 +176,7 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         let owner = if one.owner_confirms { "owner's " } else { "" };
         let known = if one.known_values { ", unless known" } else { "" };
         let treatment = match &one.unless {
-            Some(unless) => format!("{owner}approval, unless {unless}"),
+            Some(unless) => format!("{owner}{}, unless {unless}", one.treatment.label()),
             None => [owner, one.treatment.label(), known].concat(),
         };
         vec![
@@ -163,10 +185,11 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
             treatment,
             limit,
             results_of(tool),
+            out::or_dash(Some(&*role_names(&one.roles)).filter(|it| !it.is_empty())),
             one.why.clone(),
         ]
     });
-    out::summary(&["tool", "classes", "calls", "limit", "results", "why"], rows);
+    out::summary(&["tool", "classes", "calls", "limit", "results", "roles", "why"], rows);
     note(
         "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy \
          apply`.",
@@ -197,6 +220,10 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     let Some(name) = &asked.name else {
         return list(output);
     };
+    let for_agents = AgentPolicy::all().iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    if asked.pull_requests && !for_agents.is_some_and(AgentPolicy::can_allow_pull_requests) {
+        return Err(CommandFailure::usage("only `known-risks` takes `--pull-requests`").into());
+    }
     if let Some(entry) =
         AgentPolicy::guardrails().iter().find(|it| it.name.eq_ignore_ascii_case(name))
     {
@@ -208,13 +235,19 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
         entry.notes.iter().for_each(|text| note(text));
         return Ok(Exit::Done);
     }
-    let mut for_agents = AgentPolicy::all().iter();
-    if let Some(entry) = for_agents.find(|it| it.name.eq_ignore_ascii_case(name)) {
+    if let Some(entry) = for_agents {
         if asked.tests {
             return print_tests(&entry.name, &entry.cases);
         }
-        print_entry(entry.policy(asked.read_only).map_err(unwritable)?, asked, output)?;
+        let found = match asked.pull_requests {
+            true => entry.policy_with_pull_requests(),
+            false => entry.policy(asked.read_only),
+        };
+        print_entry(found.map_err(unwritable)?, asked, output)?;
         note("It is for a hooks server: see `tollbook server add --hooks`.");
+        if asked.pull_requests {
+            note("A plain `git push` names no branch and passes, so protect `main` on the server.");
+        }
         entry.notes.iter().for_each(|text| note(text));
         return Ok(Exit::Done);
     }

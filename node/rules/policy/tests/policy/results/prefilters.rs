@@ -151,7 +151,10 @@ fn detectors_find_what_they_found_without_prefilters() {
 
 #[test]
 fn a_long_result_is_filtered_inline_unless_it_has_many_candidates() {
-    let row = r#"{"order_id": "W2378156", "user_id": "a_long_user_name_9620", "url": "https://a.example/"}"#;
+    let row = concat!(
+        r#"{"order_id": "W2378156", "user_id": "a_long_user_name_9620", "#,
+        r#""url": "https://a.example/"}"#
+    );
     let ordinary = row.repeat(300);
     let (mut texts, mut reader) = (TextGenerator::new(), ResultReader::default());
     for rule in [redact("secrets_v2"), redact("hidden"), redact("emails"), pattern("W1[0-9]{6}")] {

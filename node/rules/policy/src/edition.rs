@@ -1,0 +1,29 @@
+//! The editions of the conditions that parse text.
+
+/// The meaning of the conditions `sql`, `shell` and `has`. A correction makes a new edition,
+/// because audits repeat old decisions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConditionEdition {
+    /// Up to release 1.0.0.
+    First,
+    /// Release 1.1.0.
+    Second,
+    /// The digits of a valid IBAN are no card number.
+    #[default]
+    Third,
+}
+
+impl ConditionEdition {
+    /// The first cluster version that evaluates by the second edition.
+    pub const SECOND_FROM: u16 = 28;
+    pub const THIRD_FROM: u16 = 29;
+    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+
+    pub const fn of_cluster_version(version: u16) -> Self {
+        match version {
+            ..Self::SECOND_FROM => Self::First,
+            Self::SECOND_FROM => Self::Second,
+            Self::THIRD_FROM.. => Self::Third,
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Tells flags, their values and operands apart, for a blocklist. It knows only the flags that the
+//! rule lists, so a word after any other flag can be read in two ways.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use crate::synopsis::{FlagList, ListedFlag};
+use crate::word::ShellWord;
+
+/// The fewest characters of an abbreviated long flag, with its dashes.
+const ABBREVIATION_CHARS: usize = 4;
+const SUBCOMMANDS_MAX: usize = 8;
+
+/// What a rule says about the flags of one program.
+#[derive(Clone, Copy)]
+pub(crate) struct KnownFlags<'a>(pub(crate) Option<&'a FlagList>);
+
+/// The flag in a word that has a value.
+struct FlagWithValue<'t> {
+    name: String,
+    /// `None` if the value is the next word.
+    attached: Option<&'t str>,
+}
+
+impl KnownFlags<'_> {
+    /// `None` if the rule does not say, or lists both forms.
+    fn takes_value(self, name: &str) -> Option<bool> {
+        let flag = self.0?.listed.get(name)?;
+        (flag.value.is_some() != flag.is_allowed_alone).then_some(flag.value.is_some())
+    }
+
+    /// The flags in a word, each with the text after it.
+    fn parts(self, text: &str) -> Vec<(String, &str)> {
+        if text.starts_with("--") || self.0.is_some_and(|flags| flags.has_single_dash_words) {
+            let (name, value) = text.split_once('=').unwrap_or((text, ""));
+            return Vec::from([(name.into(), value)]);
+        }
+        let letters = text.char_indices().skip(1).take_while(|it| it.1.is_ascii_alphanumeric());
+        letters.map(|(at, it)| (format!("-{it}"), text.get(at + 1..).unwrap_or_default())).collect()
+    }
+
+    /// Whether the next word is this flag's value. `None` if that is unknown.
+    fn takes_next(self, text: &str) -> Option<bool> {
+        if text == "--" || text.contains(['=', '+']) {
+            return Some(false);
+        }
+        let parts = self.0.map(|_| self.parts(text)).filter(|parts| !parts.is_empty())?;
+        for (name, rest) in parts {
+            if self.takes_value(&name)? {
+                return Some(rest.is_empty());
+            }
+        }
+        Some(false)
+    }
+
+    /// The positions at which the next operand may be.
+    pub(crate) fn operand_positions(self, words: &[ShellWord<'_>], from: usize) -> Vec<usize> {
+        let mut found = Vec::new();
+        let mut is_value = Some(false);
+        for (at, word) in words.iter().enumerate().skip(from) {
+            let was_value = is_value.replace(false);
+            if was_value == Some(true) {
+                continue;
+            }
+            // Cargo takes its toolchain as in `+nightly`.
+            if word.text.starts_with(['-', '+']) {
+                is_value = self.takes_next(word.text);
+                continue;
+            }
+            found.push(at);
+            if was_value.is_some() {
+                break;
+            }
+        }
+        found
+    }
+
+    /// The first operands, joined by spaces. They end at an unknown flag, whose value could be any
+    /// word. A `*` stands for the first operand that is no plain word.
+    pub(crate) fn subcommands(self, words: &[ShellWord<'_>]) -> String {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | ':');
+        let mut found = Vec::new();
+        let mut rest = words.iter().skip(1);
+        while let Some(word) = rest.next().filter(|it| it.text != "--") {
+            if word.text.starts_with(['-', '+']) {
+                match self.takes_next(word.text) {
+                    Some(true) => _ = rest.next(),
+                    None if !found.is_empty() => break,
+                    Some(false) | None => {}
+                }
+            } else if word.is_literal() && word.text.chars().all(is_plain) {
+                found.push(word.text);
+            } else {
+                found.push("*");
+                break;
+            }
+        }
+        found.truncate(SUBCOMMANDS_MAX);
+        found.join(" ")
+    }
+
+    /// The values of the flags with these names, wherever they stand before `--`.
+    pub(crate) fn values<'w>(
+        self,
+        words: &[ShellWord<'w>],
+        names: &[String],
+    ) -> Vec<ShellWord<'w>> {
+        let mut found = Vec::new();
+        let mut rest = words.iter().skip(1);
+        while let Some(word) = rest.next().filter(|it| it.text != "--") {
+            let Some(FlagWithValue { name, attached }) = self.with_value(*word, names) else {
+                continue;
+            };
+            let value = attached.map(|text| ShellWord { text, ..*word });
+            let value = value.or_else(|| rest.next().copied());
+            found.extend(value.filter(|_| names.contains(&name)));
+        }
+        found
+    }
+
+    fn with_value<'w>(self, word: ShellWord<'w>, names: &[String]) -> Option<FlagWithValue<'w>> {
+        let parts = word.text.starts_with('-').then(|| self.parts(word.text))?;
+        let has_value = |(name, rest): &(String, &str)| {
+            let listed = self.0.and_then(|flags| flags.listed.get(name));
+            // An optional value must be attached, as in `mysql -pSECRET`.
+            let is_given = |flag: &ListedFlag| !flag.is_allowed_alone || !rest.is_empty();
+            names.contains(name) || listed.is_some_and(|it| it.value.is_some() && is_given(it))
+        };
+        let (name, rest) = parts.into_iter().find(has_value)?;
+        let is_attached = !rest.is_empty() || word.text.ends_with('=') || !word.is_literal();
+        Some(FlagWithValue { name, attached: is_attached.then_some(rest) })
+    }
+}
+
+/// Whether the flag is among the words: also in a cluster, with a value, or abbreviated.
+pub(crate) fn has_flag(words: &[ShellWord<'_>], flag: &str) -> bool {
+    let is_flag = |text: &str| {
+        let name = text.split('=').next().unwrap_or(text);
+        match (name.strip_prefix("--"), flag.strip_prefix('-')) {
+            _ if name == flag => true,
+            (Some(_), _) => name.len() >= ABBREVIATION_CHARS && flag.starts_with(name),
+            (None, Some(letter)) if letter.len() == 1 && name.starts_with('-') => {
+                let mut cluster = name.split(|c: char| !c.is_ascii_alphabetic());
+                cluster.nth(1).is_some_and(|letters| letters.contains(letter))
+            }
+            (None, _) => false,
+        }
+    };
+    let mut texts = words.iter().skip(1).map(|word| word.text).filter(|it| it.starts_with('-'));
+    texts.find(|text| *text == "--" || is_flag(text)).is_some_and(is_flag)
+}
