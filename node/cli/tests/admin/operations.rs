@@ -1,12 +1,14 @@
 //! Operating real nodes: configuration and reload, TLS, cluster formation, `status` and `doctor`.
 
 mod bootstrap;
+mod bucket;
 mod certificates;
 mod config;
 mod doctor;
 mod file_modes;
 mod fixture;
 mod mutual_tls;
+mod outside_systems;
 mod production;
 mod restore;
 mod service;

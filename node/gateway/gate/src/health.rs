@@ -11,10 +11,12 @@ use tokio_util::sync::CancellationToken;
 use tollbook_base::clock::Timestamper;
 use tollbook_raft::{Members, Replica};
 use tollbook_state::command::ServerId;
-use tollbook_state::{MemberRole, Server};
+use tollbook_state::{AuditLogOrigin, MemberRole, Server};
 
 use crate::answer::refusal::Refusal;
 
+/// In responses to `/readyz`, so that a node can tell whether its public URL leads to its cluster.
+pub const CLUSTER_HEADER: &str = "tollbook-cluster";
 /// How long the last contact with a quorum counts.
 const QUORUM_HEARD: Duration = Duration::from_secs(5);
 /// How many entries a node may lag behind the leader's applied index and still be ready.
@@ -53,8 +55,17 @@ pub struct Health {
     sealed: AtomicBool,
     /// The leader's last reported applied index. 0 if this node leads, or has no report.
     leader_applied: AtomicU64,
-    /// Why each server failed to give this node its tool list, with the server's revision.
-    list_failures: Mutex<BTreeMap<ServerId, (u64, String)>>,
+    list_failures: Mutex<BTreeMap<ServerId, ListProblem>>,
+}
+
+/// What was wrong when a server was last asked for its tools.
+#[derive(Clone, Debug)]
+pub(crate) struct ListProblem {
+    /// The server's revision at that time.
+    pub(crate) revision: u64,
+    pub(crate) why: String,
+    /// Whether a list arrived nevertheless.
+    pub(crate) has_list: bool,
 }
 
 impl Health {
@@ -79,13 +90,22 @@ impl Health {
 
     /// Why the current revision of the server last failed to give this node its tool list.
     pub fn list_failure(&self, server: &Server) -> Option<String> {
-        let failures = self.list_failures.lock();
-        let (revision, why) = failures.get(&server.id)?;
-        (*revision == server.revision).then(|| format!("server `{}` {why}", server.name))
+        self.list_problem(server).map(|problem| problem.why)
     }
 
-    /// Stores a failure with the server's revision. `None` clears it after a list has arrived.
-    pub(crate) fn set_list_failure(&self, server: ServerId, failure: Option<(u64, String)>) {
+    /// The same, but only if no list arrived at all.
+    pub fn missing_list(&self, server: &Server) -> Option<String> {
+        self.list_problem(server).filter(|problem| !problem.has_list).map(|problem| problem.why)
+    }
+
+    fn list_problem(&self, server: &Server) -> Option<ListProblem> {
+        let failures = self.list_failures.lock();
+        let problem = failures.get(&server.id).filter(|it| it.revision == server.revision)?;
+        Some(ListProblem { why: format!("server `{}` {}", server.name, problem.why), ..*problem })
+    }
+
+    /// `None` clears the failure after a list has arrived.
+    pub(crate) fn set_list_failure(&self, server: ServerId, failure: Option<ListProblem>) {
         let Some(failure) = failure else {
             self.list_failures.lock().remove(&server);
             return;
@@ -130,6 +150,13 @@ impl Health {
             return Err(Refusal::DiskFull);
         }
         if self.stamps.has_jumped() { Err(Refusal::ClockJumped) } else { Ok(()) }
+    }
+
+    /// The value of [`CLUSTER_HEADER`]. Anyone can read it, so it does not reveal the log ID.
+    pub fn cluster_mark(&self) -> String {
+        let hash = |log: &AuditLogOrigin| blake3::hash(log.origin.as_bytes());
+        let hash = self.replica.read(|state| state.genesis().map(hash));
+        hash.map(|hash| format!("{:.16}", hash.to_hex())).unwrap_or_default()
     }
 
     /// Whether this node has heard from a quorum lately.

@@ -6,10 +6,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use tollbook_mcp::list::ListEntry;
-use tollbook_policy::ToolDefinition;
 use tollbook_state::command::{
-    Account, CLIENT_VIEWS, Definition, GrantId, ListCaller, Listing, OnChange, ServerId,
-    TOOL_CONTROL, TOOL_VARIANTS, ToolCommand, ToolHashes,
+    Account, Definition, GrantId, ListCaller, Listing, ServerId, TOOL_CONTROL, TOOL_VARIANTS,
+    ToolCommand,
 };
 use tollbook_state::{CommandResult, State, ToolState, limits};
 use tollbook_upstream::routes::Route;

@@ -38,6 +38,7 @@ use crate::answer::refusal::{self, Refusal, RequesterInfo, Unauthenticated};
 use crate::answer::reply::{AnswerBody, Reply, ResponseSender};
 use crate::answer::timing::CallTiming;
 use crate::gateway::Gateway;
+use crate::health::CLUSTER_HEADER;
 use crate::inbound::{AmbiguousLength, Inbound, RequestPath};
 use crate::ingress::Tls;
 use crate::sender::ClientCertificate;
@@ -354,6 +355,9 @@ fn ready(gateway: &Gateway, method: &Method) -> Reply {
         Reply::text(StatusCode::SERVICE_UNAVAILABLE, "not ready")
     };
     refusal::common_headers(&mut reply.headers);
+    if let Ok(mark) = HeaderValue::try_from(gateway.health.cluster_mark()) {
+        reply.headers.insert(CLUSTER_HEADER, mark);
+    }
     reply.with(CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 

@@ -33,6 +33,7 @@ use crate::call::{Call, CallContent, CallKind, Sender};
 use crate::forward;
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
+use crate::health::ListProblem;
 use crate::inbound::SESSION_ID;
 use crate::inventory::{self, ListedTool, PageExtent};
 use crate::own_requests::{own_id, own_info};
@@ -141,9 +142,9 @@ pub(crate) async fn fetch(
     let (caller, is_own, has_apps) =
         (terms.caller, terms.grant.is_own(), terms.capabilities.has_apps());
     let mut surveyor = ToolPoller::new(gateway, terms);
-    let warn = |why: &String| {
+    let warn = |why: String, has_list: bool| {
         if is_own {
-            gateway.health.set_list_failure(server, Some((revision, why.clone())));
+            gateway.health.set_list_failure(server, Some(ListProblem { revision, why, has_list }));
         }
     };
     let stopped = |label: &'static str| ToolPollFailure {
@@ -152,7 +153,7 @@ pub(crate) async fn fetch(
     };
     let listed = gateway.health.stopping.run_until_cancelled(Box::pin(surveyor.list_and_end()));
     let listed = listed.await.ok_or_else(|| stopped("draining"))?;
-    let listed = listed.inspect_err(|failure| warn(&failure.cause))?;
+    let listed = listed.inspect_err(|failure| warn(failure.cause.clone(), false))?;
     if surveyor.era == Era::Modern {
         // The server speaks nothing older, whatever an earlier version of it has said.
         let found = FoundEra { era: Era::Modern, is_final: false, revision, at: surveyor.began };
@@ -174,11 +175,12 @@ pub(crate) async fn fetch(
     if !surveyor.left_out.is_empty() {
         let quoted = surveyor.left_out.iter();
         let quoted: Vec<_> = quoted.map(|name| format!("`{}`", name.escape_debug())).collect();
-        warn(&format!(
+        let why = format!(
             "lists tools that are hidden from clients because they have no name, share a name, or \
              are not strict JSON: {}",
             quoted.join(", ")
-        ));
+        );
+        warn(why, true);
     }
     if compared.needs_survey && caller.is_some() {
         confirm(gateway, server).await;

@@ -1,6 +1,7 @@
 //! Running nodes and clusters: health, membership, settings and backups.
 
 pub(crate) mod backup;
+pub(crate) mod findings;
 pub(crate) mod handlers;
 pub(crate) mod health;
 pub(crate) mod operate;

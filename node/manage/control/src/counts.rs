@@ -78,12 +78,23 @@ pub struct Counts {
     pub(crate) failing: HashMap<String, FailureStreak>,
 }
 
+/// A server counts as failing after this many consecutive failed calls, until the last one is older
+/// than `FAILURE_AGE_MAX_US`.
+const FAILURES_MIN: u64 = 5;
+const FAILURE_AGE_MAX_US: u64 = 600_000_000;
+
 /// Failed calls to one server with no success in between.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FailureStreak {
     pub(crate) calls: u64,
     /// The time of the last one, and its cause.
     pub(crate) last: (u64, String),
+}
+
+impl FailureStreak {
+    pub(crate) fn is_failing(&self, now: Micros) -> bool {
+        self.calls >= FAILURES_MIN && now.0.saturating_sub(self.last.0) < FAILURE_AGE_MAX_US
+    }
 }
 
 impl Counts {

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use tollbook_state::Micros;
+use tollbook_state::{Destination, Micros, State};
 
 /// The health of each destination and of the archive.
 #[derive(Debug, Default)]
 pub struct Deliveries {
     by_name: Mutex<BTreeMap<String, DeliveryHealth>>,
+    attempts: Mutex<BTreeMap<String, DeliveryAttempt>>,
     is_archive_failing: AtomicBool,
     /// Only on the node that uploads to `archive.url`.
     pub(crate) upload: Mutex<Option<UploadProgress>>,
@@ -33,6 +34,16 @@ pub(crate) struct UploadProgress {
     pub(crate) error: Option<String>,
 }
 
+/// A node's last delivery to a destination, or its last test of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DeliveryAttempt {
+    /// The destination's revision at that time.
+    pub(crate) revision: u64,
+    pub(crate) time_us: u64,
+    /// Why the test failed.
+    pub(crate) error: Option<String>,
+}
+
 /// The state of one destination that this node sends to.
 #[derive(Clone, Debug, Default)]
 pub struct DeliveryHealth {
@@ -50,6 +61,19 @@ impl Deliveries {
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
         let all = self.all().into_iter();
         all.filter_map(|(name, health)| Some((name, health.error?))).collect()
+    }
+
+    /// The last attempts of the destinations that exist.
+    pub(crate) fn attempts(&self, state: &State) -> BTreeMap<String, DeliveryAttempt> {
+        let mut attempts = self.attempts.lock();
+        attempts.retain(|name, _| state.destination(name).is_some());
+        attempts.clone()
+    }
+
+    /// Notes a delivery, or the result of a test.
+    pub fn note_attempt(&self, destination: &Destination, now: Micros, error: Option<String>) {
+        let attempt = DeliveryAttempt { revision: destination.revision, time_us: now.0, error };
+        self.attempts.lock().insert(destination.name.clone(), attempt);
     }
 
     pub fn start(&self, name: &str) {

@@ -79,6 +79,7 @@ const ADMINS_MAX: usize = 16;
 pub struct Dir {
     root: PathBuf,
     config_file: config_files::ConfigFile,
+    dev_settings: String,
 }
 
 /// An exclusive lock on the directory, held until it is dropped or the process exits.
@@ -108,7 +109,11 @@ pub struct AdminHashes(Vec<([u8; 12], TokenHash)>);
 impl Dir {
     /// Refers to a directory, without accessing it.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), config_file: config_files::ConfigFile::Recorded }
+        Self {
+            root: root.into(),
+            config_file: config_files::ConfigFile::Recorded,
+            dev_settings: String::new(),
+        }
     }
 
     /// Creates a data directory with keys, admin token, trust policy and configuration. Fails if

@@ -93,6 +93,12 @@ pub struct ChecklistItem {
     pub id: String,
     /// Whether the requirement is met.
     pub status: ChecklistStatus,
+    /// The item is met by the settings, but was not seen to work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub configured_only: bool,
+    /// What the node saw, if the status does not say it all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
     /// What must be true.
     pub requirement: String,
     /// How to meet the requirement.
@@ -191,6 +197,16 @@ pub enum DiagnosisLevel {
     Error,
     /// Everything works, but needs attention.
     Warning,
+}
+
+impl DiagnosisLevel {
+    /// The name in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+        }
+    }
 }
 
 impl Diagnosis {

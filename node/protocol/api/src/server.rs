@@ -84,6 +84,9 @@ pub struct Server {
     pub revision: u64,
     /// When it was created.
     pub created: String,
+    /// Why it does not work, as this node sees it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
     /// Warnings that do not stop it from working.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

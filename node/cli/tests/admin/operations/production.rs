@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use tollbook_kit::{assert_has, code, eventually, repository, stderr, stdout};
+use tollbook_kit::{assert_has, code, eventually, repository, retry, stderr, stdout};
 
 use super::fixture::PackagedNode;
 
@@ -15,9 +15,16 @@ fn checklist(node: &PackagedNode) -> Vec<Value> {
     result["checklist"].as_array().unwrap().clone()
 }
 
-fn status(node: &PackagedNode, id: &str) -> String {
-    let item = checklist(node).into_iter().find(|item| item["id"] == id).unwrap();
-    item["status"].as_str().unwrap().to_owned()
+fn word(item: &Value) -> &str {
+    if item["configured_only"] == true { "configured" } else { item["status"].as_str().unwrap() }
+}
+
+#[track_caller]
+pub(super) fn await_status(node: &PackagedNode, id: &str, wanted: &str) {
+    retry(|| {
+        let item = checklist(node).into_iter().find(|item| item["id"] == id).unwrap();
+        (word(&item) == wanted).then_some(()).ok_or_else(|| format!("not {wanted}: {item}"))
+    });
 }
 
 #[test]
@@ -31,14 +38,16 @@ fn a_healthy_default_node_is_not_ready_for_production() {
 
     let items = checklist(&node);
     let ids = |status: &str| -> Vec<&str> {
-        let with_status = items.iter().filter(|item| item["status"] == status);
+        let with_status = items.iter().filter(|item| word(item) == status);
         with_status.map(|item| item["id"].as_str().unwrap()).collect()
     };
     let is_root = rustix::process::geteuid().is_root();
-    assert_eq!(ids("met"), if is_root { &["stdio"][..] } else { &["service_user", "stdio"] });
+    let configured = if is_root { &["stdio"][..] } else { &["service_user", "stdio"] };
+    assert_eq!(ids("configured"), configured);
+    assert!(ids("met").is_empty());
     let skipping = node.run(&format!("doctor --production --skip {}", ids("unmet").join(",")));
     assert_eq!(code(&skipping), 0, "{skipping:?}");
-    assert_has(&stdout(&skipping), "skip    two_person");
+    assert_has(&stdout(&skipping), "skip        two_person");
     let misspelt = node.run("doctor --production --skip skim");
     assert_eq!(code(&misspelt), 2);
     assert_has(&stderr(&misspelt), "`--skip` cannot be `skim`");
@@ -54,7 +63,7 @@ fn the_manual_has_the_same_checklist() {
 }
 
 #[test]
-fn an_item_is_met_once_its_advice_is_followed() {
+fn an_item_is_configured_once_its_advice_is_followed() {
     let node = PackagedNode::serving("");
     let secret = node.write("secret", "a-secret-of-a-server");
     fs::set_permissions(&secret, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
@@ -65,13 +74,12 @@ fn an_item_is_met_once_its_advice_is_followed() {
         ("responders", "role add cora --role reader --role responder"),
         ("recovery_key", "seal recovery-key"),
         ("retention", "audit retention 7y --yes"),
-        ("backup", &format!("backup create {}", node.path("backup"))),
         ("two_person", "two-person everything"),
     ] {
-        assert_eq!(status(&node, id), "unmet", "{id}");
+        await_status(&node, id, "unmet");
         let output = node.run(command);
         assert_eq!(code(&output), 0, "{output:?}");
-        assert_eq!(status(&node, id), "met", "{id}");
+        await_status(&node, id, "configured");
     }
 }
 
@@ -81,17 +89,28 @@ fn risky_settings_are_unmet_and_a_folder_archive_is_left_to_the_operator() {
     let archive = node.path("archive");
     fs::create_dir(&archive).unwrap();
     node.configure(&format!(
-        "[http]\npublic_url = \"https://mcp.example.com\"\n\
+        "[http]\npublic_url = \"https://localhost:1\"\n\
          allow_plain_http_from_other_machines = true\n[stdio]\nmode = \"confined\"\n\
          [archive]\nurl = \"file://{archive}\"\ninterval = \"200ms\"\nlock_period = \"30d\"\n"
     ));
     node.start();
-    assert_eq!(status(&node, "load_balancer"), "met");
-    assert_eq!(status(&node, "tls"), "unmet");
-    assert_eq!(status(&node, "stdio"), "unmet");
-    for (retention, wanted) in [("7y", "unmet"), ("30d", "met")] {
+    await_status(&node, "load_balancer", "unmet");
+    await_status(&node, "tls", "unmet");
+    await_status(&node, "stdio", "unmet");
+    for (retention, wanted) in [("7y", "unmet"), ("30d", "configured")] {
         assert_eq!(code(&node.run(&format!("audit retention {retention} --yes"))), 0);
-        assert_eq!(status(&node, "lock_period"), wanted);
+        await_status(&node, "lock_period", wanted);
     }
-    eventually(|| (status(&node, "archive") == "manual").then_some(()));
+    await_status(&node, "archive", "manual");
+}
+
+#[test]
+fn a_token_for_a_plain_http_server_fails_the_item_tls() {
+    let node = PackagedNode::serving("[http]\npublic_url = \"https://localhost:1\"\n");
+    await_status(&node, "tls", "configured");
+    let key = node.write_secret("key", "a-secret-of-a-server");
+    // The server is outside its networks, so the node does not connect to it.
+    let add = "server add shop --url http://192.0.2.1/mcp --network 127.0.0.0/8";
+    assert_eq!(code(&node.run(&format!("{add} --header Authorization:file:{key}"))), 0);
+    await_status(&node, "tls", "unmet");
 }

@@ -96,6 +96,8 @@ metrics! {
             "1 if this node accepts calls";
         NOT_READY: Gauge "tollbook_not_ready" [reason]
             "1 for each reason why it does not";
+        FINDINGS: Gauge "tollbook_findings" [level, check]
+            "The problems that `tollbook status` reports on this node; absent if there are none";
         LEADER: Gauge "tollbook_leader" []
             "1 if this node is the leader";
         QUORUM: Gauge "tollbook_quorum" []

@@ -13,6 +13,7 @@ use tollbook_control::monitoring;
 use tollbook_export::metrics::to_prometheus_text;
 use tollbook_state::Bound;
 
+use super::findings;
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
@@ -41,7 +42,9 @@ pub(crate) async fn metrics(
     headers: HeaderMap,
 ) -> Result<Response, AdminApiError> {
     *context.identity.last_scrape.lock() = Some(context.identity.clock.wall());
-    let text = respond::blocking(move || monitoring::metrics::text(&context.senders)).await?;
+    let findings = findings::recent(&context).await.all();
+    let text = respond::blocking(move || monitoring::metrics::text(&context.senders, &findings));
+    let text = text.await?;
     let accepts = |kind: &str| {
         let mut values = headers.get_all(ACCEPT).iter().flat_map(|it| it.to_str());
         values.any(|value| value.to_ascii_lowercase().contains(kind))

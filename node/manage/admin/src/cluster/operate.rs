@@ -6,19 +6,18 @@ use axum::extract::{Extension, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_api::{
-    BackupRecorded, ClusterHealth, Diagnoses, DiagnosisLevel, NodeHealth, ProductionChecklist,
-};
+use tollbook_api::{BackupRecorded, ClusterHealth, Diagnoses, NodeHealth, ProductionChecklist};
 use tollbook_audit::Head;
 use tollbook_base::times::time;
 use tollbook_control::{doctor, process_log};
 use tollbook_gate::outage_check;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::Micros;
+use tollbook_state::command::{Permission, RoleAssignment};
 
-use super::handlers;
+use super::{findings, handlers};
 use crate::AdminContext;
-use crate::web::guard::Actor;
+use crate::web::guard::{self, Actor};
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
 
@@ -46,11 +45,16 @@ pub(crate) async fn reload(
 
 pub(crate) async fn health(
     State(context): State<Arc<AdminContext>>,
+    Extension(role): Extension<Option<RoleAssignment>>,
 ) -> Result<Response, AdminApiError> {
     outage_check::check(&context.gateway).await;
-    let reports = context.probe.ask_all().await;
-    let findings = doctor::quick(&context.probe, &reports);
-    let nodes = handlers::shown(&context, &reports).nodes.into_iter();
+    let found = findings::recent(&context).await;
+    let findings = match guard::require(&context, role.as_ref(), Permission::Read) {
+        Ok(()) => found.all(),
+        Err(_) => found.without_details(),
+    };
+    let reports = &found.reports;
+    let nodes = handlers::shown(&context, reports).nodes.into_iter();
     let nodes = nodes.map(|node| NodeHealth {
         ready: node.up && node.not_ready.is_empty(),
         name: node.name,
@@ -69,7 +73,7 @@ pub(crate) async fn health(
     let archive = reports.values().find_map(|node| node.archive_health(records));
     let has_archive = context.identity.config.archive.url.is_some();
     let health = ClusterHealth {
-        degraded: findings.iter().any(|one| one.level == DiagnosisLevel::Error),
+        degraded: found.is_degraded(),
         node: context.identity.config.node.name.clone(),
         origin: context.identity.config.cluster.origin.clone(),
         url: context.gateway.door.base_url.clone(),
@@ -92,7 +96,7 @@ pub(crate) async fn diagnose(
     let permit = Arc::clone(&context.readers).try_acquire_owned();
     let _permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     outage_check::check(&context.gateway).await;
-    let findings = doctor::thorough(&context.probe, &context.reloader).await;
+    let findings = doctor::thorough(&context.probe, findings::fresh(&context).await).await;
     let state = context.replica.unscoped().copy();
     let notes = respond::blocking(move || doctor::teams::notes(&state)).await?;
     respond::object(StatusCode::OK, &Diagnoses { findings, notes }, None)
@@ -105,7 +109,7 @@ pub(crate) async fn checklist(
     let rules = stored.and_then(|stored| Rules::parse(&stored.text).ok());
     let central = rules.iter().flat_map(|rules| &rules.roles).filter(|rule| rule.team.is_none());
     let sso_roles: Vec<_> = central.map(|rule| rule.role).collect();
-    let checklist = doctor::checklist(&context.probe, &sso_roles).await;
+    let checklist = doctor::checklist(&context.probe, &findings::fresh(&context).await, &sso_roles);
     respond::object(StatusCode::OK, &ProductionChecklist { checklist }, None)
 }
 

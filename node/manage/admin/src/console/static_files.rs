@@ -45,7 +45,7 @@ const FILES: &[(&str, &str)] = by_name!(
     "sidebar.js" "sign-in.js" "sso.js" "table.js" "trace.js" "users.js" "sets.js" "verification.js"
     "verify.template" "server-evidence.js" "scim.js"
     "access-review.js" "issuers.js" "missing.js" "confirm-all.js" "facts-form.js" "rule-kinds.js"
-    "approve-all.js"
+    "approve-all.js" "guardrails.js"
     "teams.js" "access-requests.js" "checks.js" "paging.js"
 );
 

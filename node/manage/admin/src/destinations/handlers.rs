@@ -10,6 +10,7 @@ use tollbook_api::{DestinationConfig, DestinationStatus, ObjectName};
 use tollbook_audit::Head;
 use tollbook_export::delivery::{DeliveryError, confidential_target};
 use tollbook_export::notifications::{Notification, signing_key};
+use tollbook_state::Destination;
 use tollbook_state::command::{Command, DestinationKind, DestinationSettings, ExportCommand};
 
 use super::operations;
@@ -140,20 +141,22 @@ pub(crate) async fn test(
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    let settings = find(&context, &name).await?;
-    if !settings.kind.is_webhook() {
+    let destination = find(&context, &name).await?;
+    if !destination.settings.kind.is_webhook() {
         let advice = "only a webhook can be tested; see `tollbook destination list` for the others";
         return Err(AdminApiError::DestinationTest(DeliveryError::new(advice)));
     }
     let notification = Notification::test(context.identity.clock.wall(), &admin.0);
-    let sent = context.senders.notify(&settings, &notification).await;
+    let sent = context.senders.notify(&destination.settings, &notification).await;
+    let error = sent.as_ref().err().map(ToString::to_string);
+    context.identity.deliveries.note_attempt(&destination, context.identity.clock.wall(), error);
     sent.map_err(AdminApiError::DestinationTest)?;
     respond::object(StatusCode::OK, &ObjectName { name }, None)
 }
 
-async fn find(context: &AdminContext, name: &str) -> Result<DestinationSettings, AdminApiError> {
+async fn find(context: &AdminContext, name: &str) -> Result<Destination, AdminApiError> {
     respond::catch_up(context).await?;
-    let found = context.replica.read(|state| Some(state.destination(name)?.settings.clone()));
+    let found = context.replica.read(|state| state.destination(name).cloned());
     found.ok_or_else(|| unknown(checks::shortened(name)))
 }
 

@@ -268,6 +268,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         rejected: rejected(state, server.id),
         revision: server.revision,
         created: times::time(server.created),
+        failure: None,
         warnings: failure
             .into_iter()
             .chain(expiry)

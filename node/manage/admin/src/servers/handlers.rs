@@ -34,6 +34,10 @@ pub(crate) async fn list(
     let mut servers = context.replica.read(|state| {
         state.servers().map(|server| shown(&context, state, server)).collect::<Vec<_>>()
     });
+    let mut failing = doctor::failing_servers(&context.senders);
+    for server in &mut servers {
+        server.failure = failing.remove(&server.name);
+    }
     servers.sort_by(|one, other| one.name.cmp(&other.name));
     respond::object(StatusCode::OK, &servers, None)
 }
@@ -42,8 +46,9 @@ pub(crate) async fn show(
     State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    let server =
+    let mut server =
         context.replica.read(|state| find(state, &name).map(|s| shown(&context, state, s)))?;
+    server.failure = doctor::failing_servers(&context.senders).remove(&server.name);
     respond::object(StatusCode::OK, &server, Some(server.revision))
 }
 

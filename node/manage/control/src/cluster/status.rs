@@ -18,7 +18,7 @@ use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
 use tollbook_state::Micros;
 
 use crate::config::Config;
-use crate::deliveries::UploadProgress;
+use crate::deliveries::{DeliveryAttempt, UploadProgress};
 use crate::identity::Identity;
 use crate::version;
 
@@ -106,6 +106,9 @@ pub struct NodeReport {
     /// The destinations that it fails to send to, and why.
     #[serde(default)]
     pub failing_destinations: BTreeMap<String, String>,
+    /// Its last delivery to each destination, or its last test of it.
+    #[serde(default)]
+    pub(crate) delivery_attempts: BTreeMap<String, DeliveryAttempt>,
     /// The servers that it cannot call for a reason inside the gateway, and why.
     #[serde(default)]
     pub(crate) outages: BTreeMap<String, String>,
@@ -169,6 +172,7 @@ impl NodeStatusProbe {
             payloads_lacking: payloads.lacking,
             payloads_incomplete: !payloads.complete,
             failing_destinations: self.identity.deliveries.errors(),
+            delivery_attempts: self.cluster.read(|state| self.identity.deliveries.attempts(state)),
             upload: self.identity.deliveries.upload.lock().clone(),
             eviction_error: self.identity.deliveries.eviction.lock().clone(),
             uncaptured_us: self.gateway.last_uncaptured(),

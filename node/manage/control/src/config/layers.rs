@@ -43,7 +43,7 @@ impl ConfigLayers {
     }
 
     /// Applies the text of a file called `name`.
-    pub(super) fn text(mut self, name: &str, text: &str) -> Result<Self, ConfigError> {
+    pub(crate) fn text(mut self, name: &str, text: &str) -> Result<Self, ConfigError> {
         self.first_file.get_or_insert_with(|| name.to_owned());
         let place = |at: usize| place(name, text.as_bytes(), at);
         let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {

@@ -29,6 +29,13 @@ impl Dir {
         Self { config_file: ConfigFile::Given(file.map(absolute)), ..self }
     }
 
+    /// Sets TOML text from the command line of `tollbook dev`, which overrides all other settings.
+    /// A reload keeps it, so that it does not count as a change.
+    #[must_use]
+    pub fn with_dev_settings(self, dev_settings: String) -> Self {
+        Self { dev_settings, ..self }
+    }
+
     /// Whether `init` or `join` has finished here.
     pub fn is_initialized(&self) -> Result<bool, DirError> {
         let path = self.path(CONFIG);
@@ -55,7 +62,11 @@ impl Dir {
         if let Some(file) = self.config_file()? {
             layers = layers.file(&file)?;
         }
-        Ok(layers.environment(|name| std::env::var_os(name))?.consistent()?)
+        layers = layers.environment(|name| std::env::var_os(name))?;
+        if !self.dev_settings.is_empty() {
+            layers = layers.text("tollbook dev", &self.dev_settings)?;
+        }
+        Ok(layers.consistent()?)
     }
 
     /// The file that overrides the directory's own, if there is one.

@@ -9,8 +9,8 @@ use tollbook_state::{Micros, State};
 pub fn next_steps(nodes: usize, is_locked: bool) -> Vec<String> {
     let add_nodes = "add nodes, each with an empty data directory and a token from `tollbook \
                      cluster token`";
-    let review = "review `tollbook lock list`, and repeat the changes that were lost, by hand or \
-                  with `tollbook apply`";
+    let review = "review `tollbook lock list`, and repeat the changes that were lost, with one \
+                  `tollbook apply` of your configuration or by hand";
     let unlock = "remove each lock that the restore or the recovery has placed, with \
                   `tollbook lock remove`";
     let steps = [(nodes == 1, add_nodes), (is_locked, review), (is_locked, unlock)];

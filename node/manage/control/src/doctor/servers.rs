@@ -1,26 +1,56 @@
-//! Checks that this node can reach each upstream server. It connects, and sends no request.
-//! For a reachable server, it reports why the gateway last failed to list the tools.
+//! Finds the upstream servers that do not work: from what the node has seen, and by connecting.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 
 use crate::stdio_homes::{shared_home_warning, users_of_shared_home};
+use tollbook_base::times::time;
 use tollbook_export::bucket::AwsRole;
 use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::Upstream;
-use tollbook_state::{Server, State};
+use tollbook_state::{Micros, Server, State};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::{ConnectFailure, with_causes};
 
 use crate::config::StdioMode;
+use crate::monitoring::Senders;
 use tollbook_api::Diagnosis;
 
 const AT_ONCE: usize = 64;
 /// The timeout for all servers together. The CLI waits 60 seconds for a response.
 const CHECKED_WITHIN: Duration = Duration::from_secs(30);
 
-pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
+/// Why each server does not work, by name, from this node's outages, its tool lists and the
+/// cluster's last calls. It sends nothing.
+pub fn failing_servers(senders: &Senders) -> BTreeMap<String, String> {
+    let gateway = &senders.audit_log.gateway;
+    let now = gateway.replica.now();
+    let outages = gateway.outages();
+    let streaks = senders.counts.lock().failing.clone();
+    let failure = |server: &Server| {
+        let name = &server.name;
+        let outage =
+            outages.get(name).map(|it| format!("calls to server `{name}` fail: {}", it.message));
+        outage.or_else(|| gateway.health.missing_list(server)).or_else(|| {
+            let streak = streaks.get(name).filter(|streak| streak.is_failing(now))?;
+            let (last_us, cause) = &streak.last;
+            Some(format!(
+                "server `{name}` is failing: its last {} calls failed, most recently at {} \
+                 (`{cause}`); see `tollbook audit calls --server {name}`",
+                streak.calls,
+                time(Micros(*last_us))
+            ))
+        })
+    };
+    gateway.replica.read_copy(|state| {
+        state.servers().filter_map(|server| Some((server.name.clone(), failure(server)?))).collect()
+    })
+}
+
+/// Connects to each server, and sends no request. Returns the findings by the server's name.
+pub(super) async fn connect_to_all(gateway: &Gateway) -> BTreeMap<String, Diagnosis> {
     // The cluster checks have already reported these.
     let outages = gateway.outages();
     let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read_copy(|state| {
@@ -32,26 +62,21 @@ pub(super) async fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     });
     let total = servers.len();
     let checks = stream::iter(servers)
-        .map(|(name, upstream, failure)| async move {
-            (unreachable(gateway, &name, &upstream).await, failure)
+        .map(|(name, upstream, list_failure)| async move {
+            let finding = match unreachable(gateway, &name, &upstream).await {
+                Some(message) => Diagnosis::error("upstream", message),
+                None => Diagnosis::warning("upstream", list_failure?),
+            };
+            Some((name, finding))
         })
         .buffer_unordered(AT_ONCE)
         .take_until(tokio::time::sleep(CHECKED_WITHIN));
-    let mut results: Vec<(Option<String>, Option<String>)> = checks.collect().await;
-    results.sort();
+    let results: Vec<Option<(String, Diagnosis)>> = checks.collect().await;
     let unchecked = total - results.len();
     let late =
         format!("servers not checked in time: {unchecked}; fix the others and run this again");
-    let late = (unchecked > 0).then(|| Diagnosis::warning("upstream", late));
-    results
-        .into_iter()
-        .filter_map(|(unreachable, failure)| match unreachable {
-            Some(message) => Some(Diagnosis::error("upstream", message)),
-            None => Some(Diagnosis::warning("upstream", failure?)),
-        })
-        .chain(late)
-        .chain(gateway.replica.read_copy(shared_homes))
-        .collect()
+    let late = (unchecked > 0).then(|| (String::new(), Diagnosis::warning("upstream", late)));
+    results.into_iter().flatten().chain(late).collect()
 }
 
 /// Warns of the stdio servers that can ask the machine's metadata service for the archive's role.
@@ -70,7 +95,7 @@ pub(super) fn check_role(state: &State, role: Option<AwsRole>) -> Option<Diagnos
     (!names.is_empty()).then(|| Diagnosis::warning("archive", message))
 }
 
-fn shared_homes(state: &State) -> Vec<Diagnosis> {
+pub(super) fn shared_homes(state: &State) -> Vec<Diagnosis> {
     let is_shared = |server: &&Server| users_of_shared_home(state, server) > Some(1);
     let shared = state.servers().filter(is_shared);
     let warnings = shared.filter_map(|server| shared_home_warning(state, server));

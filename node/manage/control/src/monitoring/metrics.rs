@@ -1,6 +1,7 @@
 //! Collects a node's metrics. Only those of calls are counted as they happen; all others are read
 //! when Prometheus asks.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
+use tollbook_api::Diagnosis;
 use tollbook_audit::dir::Records;
 use tollbook_audit::{Head, Micros, layout};
 use tollbook_export::events::time_of;
@@ -27,7 +29,7 @@ use crate::version::{self, VERSION};
 const SYNC_BUCKET_FIRST: usize = 7;
 
 /// The text of `/metrics`. Blocks.
-pub fn text(senders: &Senders) -> String {
+pub fn text(senders: &Senders, findings: &[Diagnosis]) -> String {
     let (audit_log, mut scrape) = (&*senders.audit_log, Scrape::default());
     audit_log.gateway.scrape(&mut scrape);
     let unknown = senders.counts.lock().last_unknown;
@@ -38,6 +40,7 @@ pub fn text(senders: &Senders) -> String {
     audit_log.cluster.read(|state| replicated_state(state, now, &mut scrape));
     limits(audit_log, &mut scrape);
     cluster(audit_log, &mut scrape);
+    count_findings(findings, &mut scrape);
     files(audit_log, &mut scrape);
     destinations(audit_log, now, &mut scrape);
     process(audit_log, &mut scrape);
@@ -107,6 +110,16 @@ fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
         scrape.count(&table::CERTIFICATE_EXPIRY, &["tls"], tls.validity().1);
     }
     scrape.time(&table::CERTIFICATE_EXPIRY, &["peer"], Some(audit_log.identity.quic.expires()));
+}
+
+fn count_findings(findings: &[Diagnosis], scrape: &mut Scrape) {
+    let mut counts: BTreeMap<[&str; 2], u64> = BTreeMap::new();
+    for finding in findings {
+        *counts.entry([finding.level.name(), &finding.check]).or_default() += 1;
+    }
+    for (labels, count) in counts {
+        scrape.count(&table::FINDINGS, &labels, count);
+    }
 }
 
 fn sync_times(stats: &Stats) -> CountedHistogram {
@@ -179,7 +192,7 @@ fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
 }
 
 /// None if this node does not have the record.
-fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
+pub(crate) fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
     let (found, record) = Records::open(&audit_log.identity.dir.log(), index).ok()?.next()?.ok()?;
     time_of(str::from_utf8(&record).ok()?).filter(|_| found == index)
 }

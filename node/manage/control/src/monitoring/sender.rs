@@ -97,7 +97,9 @@ impl Senders {
 
     pub(super) fn succeed(&self, destination: &Destination) {
         let identity = &self.audit_log.identity;
-        identity.deliveries.succeed(&destination.name, identity.clock.wall());
+        let now = identity.clock.wall();
+        identity.deliveries.succeed(&destination.name, now);
+        identity.deliveries.note_attempt(destination, now, None);
     }
 
     /// Notes the error, and waits until the next attempt is due.

@@ -22,10 +22,6 @@ const SCAN_AGE_MAX: Duration = Duration::from_millis(500);
 const WEBHOOK_ROUND_MAX: usize = 50;
 /// If more approval requests are waiting to be announced, a chat gets one summary message.
 const CHAT_REQUESTS_MAX: usize = 5;
-/// A server counts as failing after this many consecutive failed calls, until the last one is older
-/// than `FAILURE_AGE_MAX_US`.
-const FAILURES_MIN: u64 = 5;
-const FAILURE_AGE_MAX_US: u64 = 600_000_000;
 
 /// The notifications that were sent, but are not covered by the replicated position.
 type SentKeys = BTreeSet<(Option<NotificationKind>, String)>;
@@ -167,9 +163,7 @@ fn failing_servers(senders: &Senders, now: Micros) -> Vec<Notification> {
     let counts = senders.counts.lock();
     let failing = counts.failing.iter().filter_map(|(server, streak)| {
         let (time, cause) = &streak.last;
-        let is_failing =
-            streak.calls >= FAILURES_MIN && now.0.saturating_sub(*time) < FAILURE_AGE_MAX_US;
-        (is_failing && !outages.contains_key(server))
+        (streak.is_failing(now) && !outages.contains_key(server))
             .then(|| Notification::server_failing(server, Micros(*time), cause))
     });
     let own =

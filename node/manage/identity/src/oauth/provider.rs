@@ -88,11 +88,20 @@ impl Provider {
         self.discover().await.or_else(|error| old.ok_or(error))
     }
 
-    async fn discover(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
+    pub fn issuer(&self) -> &str {
+        &self.rules.provider.issuer
+    }
+
+    /// Asks the issuer's own address for its metadata, past the cache.
+    pub async fn fetch_metadata(&self) -> Result<IssuerMetadata, OAuthError> {
         let issuer = &self.rules.provider.issuer;
         let mut places = discovery::places(&self.fetcher, issuer)?;
         places.reverse();
-        let metadata = Box::pin(discovery::issuer(&self.fetcher, &places, issuer)).await?;
+        Box::pin(discovery::issuer(&self.fetcher, &places, issuer)).await
+    }
+
+    async fn discover(&self) -> Result<Arc<ProviderMetadataAndKeys>, OAuthError> {
+        let metadata = self.fetch_metadata().await?;
         if metadata.authorization_endpoint.is_empty() {
             return Err(OAuthError::NoBrowser);
         }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use tollbook_api::{Diagnoses, Diagnosis, DiagnosisLevel};
+use tollbook_api::{Diagnoses, Diagnosis};
 use tollbook_base::text::shown;
 use tollbook_control::doctor::check_directory;
 
@@ -16,9 +16,9 @@ use crate::client::ClientError;
 
 /// Diagnose problems on a node and suggest fixes
 ///
-/// Checks the configuration, file modes, clocks, the disk, file descriptors, Landlock,
-/// certificates, peers, upstream servers and the age of the last backup. If the node is not
-/// running, its data directory is still checked. Exits with 3 if it finds a problem.
+/// Reports what `status` does, and also tests the data directory, the disk, keys and the connection
+/// to each server. If the node is not running, its data directory is still checked. Exits with 3
+/// if it finds a problem.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  tollbook doctor\n  tollbook doctor --production --skip scim\n  \
@@ -95,9 +95,6 @@ pub(super) fn print(found: &Diagnoses, output: Output, if_none: &str) -> Result<
 }
 
 pub(super) fn print_one(finding: &Diagnosis) -> Result<(), Failure> {
-    let level = match finding.level {
-        DiagnosisLevel::Error => "error",
-        DiagnosisLevel::Warning => "warning",
-    };
+    let level = finding.level.name();
     out::line(&shown(&format!("{level}[{}]: {}", finding.check, finding.message), 2000))
 }

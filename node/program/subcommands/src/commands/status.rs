@@ -3,14 +3,15 @@
 use clap::Args;
 
 use tollbook_api::{ArchiveHealth, ClusterHealth, NodeHealth};
-use tollbook_base::text::shown;
+use tollbook_base::text::{plural, shown};
 use tollbook_base::units::approximate_size;
 
 use super::{Exit, Failure, NodeArgs, Output, cluster, doctor, out};
 
 /// Show the health of a node and its cluster
 ///
-/// Exits with 0 if healthy, 3 if degraded, and 1 if the node does not respond.
+/// Exits with 0 if there are at most warnings, such as a SIEM's outage, with 3 if the cluster is
+/// degraded, and with 1 if the node does not respond.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  tollbook status --dir /var/lib/tollbook")]
 pub(super) struct StatusArgs {
@@ -33,7 +34,7 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
     let expires = health.certificate_expires.as_deref().map(minute);
     let last_backup = health.last_backup.as_deref().map(minute);
     let rows = [
-        ("status", if health.degraded { "degraded" } else { "healthy" }.to_owned()),
+        ("status", summary(health)),
         (
             "locks",
             match health.locks {
@@ -60,6 +61,14 @@ fn print(health: &ClusterHealth) -> Result<(), Failure> {
         out::line("")?;
     }
     health.findings.iter().try_for_each(doctor::print_one)
+}
+
+fn summary(health: &ClusterHealth) -> String {
+    match health.findings.len() {
+        _ if health.degraded => "degraded".to_owned(),
+        0 => "healthy".to_owned(),
+        count => format!("needs attention: {} below", plural(count, "warning")),
+    }
 }
 
 fn archive(health: &ArchiveHealth) -> String {

@@ -42,44 +42,54 @@ pub(super) fn run(
     out::verdict(exit, printed)
 }
 
+/// The word in the first column.
+const fn word(item: &ChecklistItem) -> &'static str {
+    match item.status {
+        ChecklistStatus::Met if item.configured_only => "configured",
+        ChecklistStatus::Met => "met",
+        ChecklistStatus::Manual => "manual",
+        ChecklistStatus::Unmet => "UNMET",
+    }
+}
+
 impl ProductionResult<'_> {
-    fn count(&self, status: ChecklistStatus) -> usize {
-        self.checklist.iter().filter(|item| item.status == status).count()
+    fn count(&self, status: &str) -> usize {
+        self.checklist.iter().filter(|item| word(item) == status).count()
     }
 
     fn print(&self) -> Result<(), Failure> {
         let width = self.checklist.iter().map(|item| item.id.len()).max().unwrap_or(0);
         let row = |status: &str, id: &str, text: &str| {
-            out::line(&shown(&format!("{status:6}  {id:width$}  {text}"), LINE_CHARS_MAX))
+            out::line(&shown(&format!("{status:10}  {id:width$}  {text}"), LINE_CHARS_MAX))
         };
         self.skipped
             .iter()
             .try_for_each(|id| row("skip", id, "Not tested, because of `--skip`"))?;
         // The items that need work come last, where a terminal still shows them.
-        for (status, word) in [
-            (ChecklistStatus::Met, "met"),
-            (ChecklistStatus::Manual, "manual"),
-            (ChecklistStatus::Unmet, "UNMET"),
-        ] {
-            for item in self.checklist.iter().filter(|item| item.status == status) {
-                row(word, &item.id, &item.requirement)?;
-                if status != ChecklistStatus::Met {
-                    row("", "", &format!("to do: {}", item.advice))?;
+        for status in ["met", "configured", "manual", "UNMET"] {
+            for item in self.checklist.iter().filter(|item| word(item) == status) {
+                row(status, &item.id, &item.requirement)?;
+                match &item.detail {
+                    Some(detail) => row("", "", detail)?,
+                    None if item.status == ChecklistStatus::Met => {}
+                    None => row("", "", &format!("to do: {}", item.advice))?,
                 }
             }
         }
         out::line("")?;
-        if self.count(ChecklistStatus::Unmet) > 0 {
+        if self.count("UNMET") > 0 {
             out::line("docs/tutorials/production.md in the manual meets every item, in order")?;
         }
         self.findings.iter().try_for_each(super::print_one)?;
         out::line(&format!(
-            "{}: {} met, {} unmet, {} skipped, {} to check by hand; problems found: {}",
+            "{}: {} met, {} configured, {} unmet, {} skipped, {} to check by hand; \
+             problems found: {}",
             if self.ready { "ready for production" } else { "not ready for production" },
-            self.count(ChecklistStatus::Met),
-            self.count(ChecklistStatus::Unmet),
+            self.count("met"),
+            self.count("configured"),
+            self.count("UNMET"),
             self.skipped.len(),
-            self.count(ChecklistStatus::Manual),
+            self.count("manual"),
             self.findings.len()
         ))
     }

@@ -1,0 +1,169 @@
+//! The one list of findings that `status`, `doctor`, the checklist, the console and the metrics show.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollbook_api::{Diagnosis, DiagnosisLevel};
+use tollbook_audit::Head;
+use tollbook_base::times::time;
+use tollbook_gate::ingress::IngressSettings;
+use tollbook_raft::NodeId;
+
+use super::probes::ProbeResult;
+use super::{
+    cluster, destinations, disk, files, limits, policies, public_url, recovery, scim, servers,
+    users,
+};
+use crate::audit_log::AuditLog;
+use crate::cluster::status::{NodeReport, NodeStatusProbe};
+use crate::monitoring::{Senders, metrics};
+use crate::reload::Reloader;
+
+/// Records are signed every second.
+const UNSIGNED_MAX: Duration = Duration::from_secs(15);
+
+/// The results of the checks that wait for another system, or that read files or the whole state.
+/// Requests share them for a few seconds.
+#[derive(Clone, Debug, Default)]
+pub struct SlowChecks {
+    pub(super) public_url: ProbeResult,
+    pub(super) provider: ProbeResult,
+    findings: Vec<Diagnosis>,
+}
+
+/// What a node knows to be wrong with itself and its cluster.
+#[derive(Debug)]
+pub struct NodeFindings {
+    pub reports: BTreeMap<NodeId, NodeReport>,
+    pub(super) slow: Arc<SlowChecks>,
+    /// About the nodes themselves. Only these can be errors, and every role may read them.
+    of_nodes: Vec<Diagnosis>,
+    /// The servers that fail without an outage, by name.
+    pub(super) of_servers: BTreeMap<String, Diagnosis>,
+    others: Vec<Diagnosis>,
+}
+
+impl SlowChecks {
+    /// `provider` asks the identity provider, whose protocol this crate does not know.
+    pub async fn run(
+        &self,
+        senders: &Senders,
+        reloader: &Arc<Reloader>,
+        provider: impl Future<Output = ProbeResult>,
+    ) -> Self {
+        let audit_log = Arc::clone(&senders.audit_log);
+        let reloader = Arc::clone(reloader);
+        let scan = tokio::task::spawn_blocking(move || scan(&audit_log, &reloader));
+        let public_url = async {
+            let Some(url) = &senders.audit_log.identity.config.http.public_url else {
+                return ProbeResult::NotTried;
+            };
+            let mark = senders.audit_log.gateway.health.cluster_mark();
+            Box::pin(public_url::probe(&senders.client, url, &mark, &self.public_url)).await
+        };
+        let (findings, public_url, provider) = tokio::join!(scan, public_url, provider);
+        let failed = || vec![Diagnosis::warning("node", "some checks failed; see the process log")];
+        let mut findings = findings.unwrap_or_else(|_panicked| failed());
+        for (check, result) in [("public_url", &public_url), ("sso", &provider)] {
+            if let ProbeResult::Fails(message) = result {
+                findings.push(Diagnosis::warning(check, message));
+            }
+        }
+        Self { public_url, provider, findings }
+    }
+}
+
+/// Blocks.
+fn scan(audit_log: &AuditLog, reloader: &Reloader) -> Vec<Diagnosis> {
+    let state = audit_log.gateway.replica.copy();
+    let checks = [users::check, scim::check, policies::check, servers::shared_homes];
+    let mut found = Vec::from_iter(checks.into_iter().flat_map(|check| check(&state)));
+    found.extend(servers::check_role(&state, audit_log.identity.config.archive.assumed_role()));
+    found.extend(files::check_pending(reloader));
+    found.extend(limits::check(&audit_log.gateway));
+    found.extend(check_signatures(audit_log));
+    found
+}
+
+fn check_signatures(audit_log: &AuditLog) -> Option<Diagnosis> {
+    let signed = *audit_log.signed.borrow();
+    let size = audit_log.cluster.read(|state| state.head().map_or(0, Head::size));
+    // A lost quorum has its own finding.
+    let waiting = size.checked_sub(signed).filter(|_| audit_log.gateway.health.has_quorum());
+    let waiting = waiting.filter(|records| *records > 0)?;
+    let oldest = metrics::time_of_record(audit_log, signed)?;
+    let since = oldest.max(audit_log.identity.started);
+    let age = Duration::from_micros(audit_log.identity.clock.wall().0.saturating_sub(since.0));
+    let message = format!(
+        "audit records that are still not signed: {waiting}, the oldest of {}; run `tollbook \
+         doctor` on each node",
+        time(oldest)
+    );
+    (age > UNSIGNED_MAX).then(|| Diagnosis::warning("signatures", message))
+}
+
+/// The URL is chosen at startup, perhaps from a certificate that has since been replaced.
+fn check_url(door: &IngressSettings) -> Option<Diagnosis> {
+    let url = url::Url::parse(&door.base_url).ok()?;
+    let message = format!(
+        "endpoint URLs begin with {}, which the new certificate does not cover; restart the node, \
+         or set `http.public_url`",
+        door.base_url
+    );
+    (!door.names().knows_name(url.domain()?)).then(|| Diagnosis::warning("certificate", message))
+}
+
+impl NodeFindings {
+    /// Asks all nodes for their reports, and adds what they show to the `slow` checks.
+    pub async fn collect(
+        probe: &NodeStatusProbe,
+        senders: &Senders,
+        slow: Arc<SlowChecks>,
+    ) -> Self {
+        let reports = probe.ask_all().await;
+        let now = probe.identity.clock.wall();
+        let mut of_nodes = cluster::check(probe, &reports);
+        of_nodes.extend(probe.gateway.door.tls().and_then(|tls| files::check_dates(&tls, now)));
+        of_nodes.extend(check_url(&probe.gateway.door));
+        of_nodes.extend(probe.cluster.read(|state| recovery::check(state, now)));
+
+        let has_outage = |name: &String| reports.values().any(|it| it.outages.contains_key(name));
+        let failing = servers::failing_servers(senders).into_iter();
+        let failing = failing.filter(|(name, _)| !has_outage(name));
+        let of_servers = failing.map(|(name, why)| (name, Diagnosis::warning("upstream", why)));
+        let of_servers = of_servers.collect();
+
+        let mut others = probe.cluster.read(|state| destinations::check(state, &reports));
+        let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
+        others.extend(disk::check_backup(&probe.identity.dir, last_backup, now));
+        Self { reports, slow, of_nodes, of_servers, others }
+    }
+
+    /// Whether the nodes cannot serve calls as they should. No other system's outage does that.
+    pub fn is_degraded(&self) -> bool {
+        self.of_nodes.iter().any(|one| one.level == DiagnosisLevel::Error)
+    }
+
+    /// Those that can name users, policies and addresses.
+    fn restricted(&self) -> impl Iterator<Item = &Diagnosis> {
+        self.of_servers.values().chain(&self.others).chain(&self.slow.findings)
+    }
+
+    /// All findings, errors first.
+    pub fn all(&self) -> Vec<Diagnosis> {
+        let mut all = Vec::from_iter(self.of_nodes.iter().chain(self.restricted()).cloned());
+        all.sort_by_key(|one| one.level);
+        all
+    }
+
+    /// For the role `monitor`, which learns only the name of a check whose message is restricted.
+    pub fn without_details(&self) -> Vec<Diagnosis> {
+        let checks = BTreeSet::from_iter(self.restricted().map(|one| &*one.check));
+        let message = "this check has found a problem; the role `reader` can see the details";
+        let mut all = self.of_nodes.clone();
+        all.sort_by_key(|one| one.level);
+        all.extend(checks.into_iter().map(|check| Diagnosis::warning(check, message)));
+        all
+    }
+}
