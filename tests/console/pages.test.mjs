@@ -53,7 +53,8 @@ test("from a denial to its rule, a replay and verification", async () => {
   await sees(page, '"cu_17"');
   await go(page, "denied");
   await follow(page, "View rule");
-  assert.match(await page.innerText("mark"), /"lte", "value": 100/);
+  await sees(page, "Denied for some calls: ");
+  assert.match(`${await page.textContent("details mark")}`, /"lte", "value": 100/);
   await audit(page, "denied");
   await page.locator("dd a").click();
   await sees(page, "What happened");

@@ -55,7 +55,7 @@ test("a user's values are added and removed, and stay text", async () => {
 
 test("a policy's page shows the rules, and evaluates them", async () => {
   await go(page, "policies?name=refunds");
-  await sees(page, "Always with approval (the call waits up to 50s)");
+  await sees(page, "Needs approval (the call waits up to 50s) for every call");
   await sees(page, /for one element of to, .* is not known in .*the owner can confirm/);
   await sees(page, "500.50 money per day");
   await sees(page, "result.all[*]");

@@ -79,6 +79,7 @@ test("a central administrator creates a team, moves its objects and attaches a g
   await sees(central, "Objects moved.");
   const guardrail = { version: "1", default: "allow", hide: ["close_account"] };
   await fixture.command(`policy apply keep ${fixture.file("g.json", JSON.stringify(guardrail))}`);
+  await go(central, "policies");
   await submit(central, "Attach guardrail", { Policy: "keep" });
   await press(central, "Done");
   await sees(central, "All servers");

@@ -40,7 +40,7 @@ export async function page({ query, me }) {
   /** @type {Column<Api["ReviewRow"]>[]} */
   const deciding = mayDecide ? [["", () => null, (row) => picker(row, chosen)]] : [];
   return [
-    title("Access review", "Each active grant and server, each admin role and each SSO rule."),
+    title("Access review", "Decide which grants, admin roles and SSO rules are still needed."),
     filters("access-review", "Apply", field("Unused for", { name: "unused_for", value: unused })),
     panel(
       dataTable(rows, [...COLUMNS, ...deciding], "No access to review."),

@@ -257,7 +257,7 @@ async function list(query, me) {
   return [
     title(
       "Approvals",
-      `${counted(found.total ?? 0, "request is", "requests are")} pending approval.`,
+      `Calls and changes wait here for a decision. ${counted(found.total ?? 0, "request is", "requests are")} pending approval.`,
     ),
     tabs("Pending", VIEWS),
     calls.length > 1 && line(link("Review all pending calls", "approvals", { view: "all" })),

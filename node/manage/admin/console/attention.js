@@ -1,6 +1,6 @@
 // The "Needs attention" list: one item for each cause, the most urgent first.
 
-import { address, counted, details, el, foreign, link, number, span, time } from "./dom.js";
+import { address, counted, details, el, foreign, link, number, prose, span, time } from "./dom.js";
 import { badge, empty } from "./layout.js";
 import { callsIn, healthOf, withoutAsked } from "./outcomes.js";
 
@@ -12,8 +12,6 @@ const RANKS = [
   ["neutral", "Notice"],
 ];
 const [CRITICAL, REVIEW, NOTICE] = RANKS.keys();
-/** The audit log's size when all of it was last seen to be signed, and when that was. */
-let unsigned = { records: 0, since: 0 };
 
 /** @import { Read, Readable, Reader } from "./routes" */
 /** @typedef {[rank: number, text: Child, action?: Child]} Item */
@@ -41,7 +39,6 @@ function serverItems(servers, outcomes, denials) {
     const [rows = [], denied = []] = [outcomesOf.get(name), denialsOf.get(name)];
     const { tone, text } = healthOf(server, rows);
     const unknown = server.hooks ? 0 : callsIn(rows, "unsure");
-    const errors = callsIn(rows, "error");
     const mayHaveRun =
       unknown > 0 && ` ${counted(unknown, "call")} may have run without an answer.`;
     const [held, view] = [
@@ -51,19 +48,8 @@ function serverItems(servers, outcomes, denials) {
     const byPin = callsIn(denied.filter(({ rule }) => rule?.startsWith("/pin/")));
     /** @type {Item[]} */
     const items = [];
-    if (tone === "deny" || tone === "error")
-      items.push([
-        CRITICAL,
-        [
-          "Server ",
-          named(),
-          errors ? ` is failing: ${counted(errors, "error")} in the last hour.` : " is failing.",
-          mayHaveRun,
-        ],
-        view,
-      ]);
-    else if (unknown) items.push([REVIEW, ["Server ", named(), ":", mayHaveRun], view]);
-    else if (tone === "unsure")
+    if (unknown) items.push([REVIEW, ["Server ", named(), ":", mayHaveRun], view]);
+    else if (!server.failure && ["unsure", "error"].includes(tone))
       items.push([REVIEW, ["Server ", named(), `: ${text.toLowerCase()}.`], view]);
     if (held > 0)
       items.push([
@@ -119,65 +105,25 @@ const breakGlass = ({ glass_broken, reason }) =>
       ]
     : [];
 
-/** @type {(cluster: Api["ClusterStatus"]) => Item[]} */
-function nodes(cluster) {
-  const names = cluster.nodes
-    .filter((node) => !node.up || node.not_ready.length)
-    .map(({ name }) => name);
-  return names.length
-    ? [
-        [
-          CRITICAL,
-          `${counted(names.length, "node is", "nodes are")} not ready: ${names.join(", ")}.`,
-          link("View cluster", "cluster"),
-        ],
-      ]
-    : [];
-}
+/** For the checks whose warnings are urgent too, the page that has more.
+ * @type {Record<string, [label: string, page: string]>} */
+const URGENT_CHECKS = {
+  upstream: ["View servers", "servers"],
+  destination: ["View settings", "settings"],
+  sso: ["View SSO", "sso"],
+  recovery: ["View locks", "locks"],
+  public_url: ["View cluster", "cluster"],
+  signatures: ["View cluster", "cluster"],
+};
 
-/** @type {(status: Api["Status"]) => Item[]} */
-function signatures({ records, signed }) {
-  if (signed >= unsigned.records) unsigned = { records, since: Date.now() };
-  return Date.now() - unsigned.since > 9000
-    ? [
-        [
-          CRITICAL,
-          `${counted(records - signed, "audit record is", "audit records are")} still not signed.`,
-          link("View cluster", "cluster"),
-        ],
-      ]
-    : [];
-}
-
-/** @type {(all: Api["DestinationStatus"][]) => Item[]} */
-const destinations = (all) =>
-  all
-    .filter(({ error }) => error)
-    .map(({ name, error }) => [
-      CRITICAL,
-      [`Destination ${name} is failing: `, foreign(error)],
-      link("View settings", "settings"),
-    ]);
-
-/** @type {(health: Api["ClusterHealth"]) => Item[]} */
-const outages = ({ findings }) =>
-  findings
-    .filter(({ check }) => check === "upstream")
-    .map(({ message }) => [
-      CRITICAL,
-      ["Outage: ", foreign(message)],
-      link("View servers", "servers"),
-    ]);
-
-/** @type {(health: Api["ClusterHealth"]) => Item[]} */
-const recovery = ({ findings }) =>
-  findings
-    .filter(({ check }) => check === "recovery")
-    .map(({ message }) => [
-      CRITICAL,
-      ["Recovery: ", foreign(message)],
-      link("View locks", "locks"),
-    ]);
+/** The same findings as in `tollbook status`.
+ * @type {(health: Api["ClusterHealth"]) => Item[]} */
+const findingItems = ({ findings }) =>
+  findings.map(({ level, check, message }) => [
+    level === "error" || check in URGENT_CHECKS ? CRITICAL : NOTICE,
+    el("bdi", {}, prose(message[0].toUpperCase() + message.slice(1))),
+    link(...(URGENT_CHECKS[check] ?? ["View cluster", "cluster"])),
+  ]);
 
 /** What cannot be loaded is an item too.
  * @type {(get: Reader) => Promise<Child>} */
@@ -190,10 +136,7 @@ export async function needsAttention(get) {
       .catch((error) => [[REVIEW, `Cannot load /${paths[0].split("?")[0]}. ${error.message}`]]);
   const all = await Promise.all([
     ask(breakGlass, "second-person"),
-    ask(nodes, "cluster"),
-    ask((health) => [...recovery(health), ...outages(health)], "health"),
-    ask(signatures, "status"),
-    ask(destinations, "destinations"),
+    ask(findingItems, "health"),
     ask(requests, address("approvals", { pending: true, limit: 1 })),
     ask(
       serverItems,

@@ -20,9 +20,13 @@ const REASONS = {
 
 const CHECKLIST_BADGES = {
   met: () => badge("allow", "Met"),
+  configured: () => badge("neutral", "Configured"),
   unmet: () => badge("deny", "Not met"),
   manual: () => badge("unsure", "Check by hand"),
 };
+
+/** @type {(item: Api["ChecklistItem"]) => keyof typeof CHECKLIST_BADGES} */
+const statusOf = ({ status, configured_only }) => (configured_only ? "configured" : status);
 
 /** @type {(node: Api["ClusterNode"]) => Child} */
 function state({ up, not_ready }) {
@@ -55,8 +59,12 @@ const checklistTable = ({ checklist }) =>
     checklist,
     [
       ["Requirement", ({ requirement }) => requirement],
-      ["Status", ({ status }) => status, ({ status }) => CHECKLIST_BADGES[status]()],
-      ["To do", ({ id }) => id, ({ status, advice }) => status !== "met" && prose(advice)],
+      ["Status", statusOf, (item) => CHECKLIST_BADGES[statusOf(item)]()],
+      [
+        "To do",
+        ({ id }) => id,
+        ({ status, advice, detail }) => prose(detail ?? (status === "met" ? "" : advice)),
+      ],
     ],
     null,
   );
@@ -68,7 +76,7 @@ export async function page({ me }) {
   return [
     title(
       "Cluster",
-      `${ready.length} of ${counted(nodes.length, "node is", "nodes are")} ready.`,
+      `The nodes that serve calls and store the audit log. ${ready.length} of ${counted(nodes.length, "node is", "nodes are")} ready.`,
       may(me, "administrator") && changeButtons(nodes),
     ),
     section(

@@ -8,6 +8,7 @@ import {
   address,
   box,
   counted,
+  details,
   el,
   field,
   foreign,
@@ -20,6 +21,7 @@ import {
 import { panel, periodChoice, title } from "./layout.js";
 import { callsIn, withoutAsked } from "./outcomes.js";
 import { locate } from "./places.js";
+import { sentenceList, wordsAt } from "./rules.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { dataTable } from "./table.js";
 
@@ -126,7 +128,12 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
   );
   // A policy that was removed and recreated restarts its revision numbers.
   const [before, after] = [then?.digest === digest ? then : undefined, now].map(
-    (one) => one && excerpt(one.text ?? "", pointer || rule),
+    (one) =>
+      one?.text ? box(
+        "stack",
+        sentenceList(wordsAt(one.text, pointer || rule)),
+        details("JSON", excerpt(one.text, pointer || rule)),
+      ) : undefined,
   );
   return [
     line(

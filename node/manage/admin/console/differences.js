@@ -1,7 +1,8 @@
 // Shows how two policies, or two definitions of a tool, differ.
 
-import { box, el, foreign, prose, table } from "./dom.js";
+import { box, details, el, foreign, prose, table } from "./dom.js";
 import { badge } from "./layout.js";
+import { sentenceList, wordsOfJson } from "./rules.js";
 
 /** @type {Record<string, [Tone, string]>} */
 const DIRECTIONS = {
@@ -11,10 +12,29 @@ const DIRECTIONS = {
   neutral: ["neutral", "No effect"],
 };
 
+/** A longer list is shown only in the disclosure. */
+const QUOTED_CHARS = 80;
+
 /** Whether a call that is denied now could be allowed.
  * @type {(all: Api["PolicyDifference"][]) => boolean} */
 export const widens = (all) =>
   all.some(({ direction }) => !["tightens", "neutral"].includes(direction));
+
+/** The node quotes rules as JSON. They are put into words, and its own text stays one click away.
+ * @type {(text: string, pointer?: string | null) => Child} */
+function inPlainWords(text, pointer) {
+  const list = pointer?.split("/")[3] ?? text.match(/`(require|deny_if)`/)?.[1];
+  const parts = text.split(/`([{[].*?[}\]])`(?=[\s,;)]|$)/s);
+  const isHidden = (/** @type {string} */ part, /** @type {number} */ at) =>
+    at % 2 === 1 && (part.startsWith("{") || part.length > QUOTED_CHARS);
+  if (!parts.some(isHidden)) return prose(text);
+  const shown = parts.map((part, at) => {
+    if (!isHidden(part, at)) return prose(at % 2 ? `\`${part}\`` : part);
+    const words = wordsOfJson(part, list);
+    return words ? sentenceList(words) : "other settings";
+  });
+  return [shown, details("JSON", el("pre", {}, text))];
+}
 
 /** Those that widen access come first.
  * @type {(all: Api["PolicyDifference"][]) => Child} */
@@ -25,12 +45,12 @@ export const differenceList = (all) =>
     {},
     all
       .toSorted((one, two) => +widens([two]) - +widens([one]))
-      .map(({ direction, tool, text }) =>
+      .map(({ direction, tool, pointer, text }) =>
         el(
           "li",
           {},
           badge(...(DIRECTIONS[direction] ?? ["unsure", direction])),
-          box("text", tool && [el("strong", {}, foreign(tool)), ": "], prose(text)),
+          box("text", tool && [el("strong", {}, foreign(tool)), ": "], inPlainWords(text, pointer)),
         ),
       ),
   );

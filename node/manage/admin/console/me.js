@@ -39,10 +39,10 @@ function allowances({ tools, allows_others }) {
   const groups = Map.groupBy(Object.keys(named), (name) => plainRules(named[name]).join("\n"));
   const rows = Array.from(groups.values(), (names) => [
     names.map((name, at) => [at > 0 && ", ", foreign(name)]),
-    cell(plainRules(named[names[0]])),
+    cell(plainRules(named[names[0]], "you")),
   ]);
   rows.push(["Other tools", allows_others ? "Allowed, unless they are hidden" : "Denied"]);
-  if (plainRules(all).length) rows.push(["Every tool", cell(plainRules(all))]);
+  if (plainRules(all, "you").length) rows.push(["Every tool", cell(plainRules(all, "you"))]);
   return table(["Tools", "Rules"], rows);
 }
 

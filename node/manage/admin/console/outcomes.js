@@ -65,7 +65,8 @@ export const withoutAsked = (rows) =>
     .filter(({ count }) => count > 0)
     .sort((one, two) => two.count - one.count);
 
-/** `rows` are one server's counts by outcome. `failure` is the newest unanswered call.
+/** The node decides whether a server is failing. `rows` are the server's counts by outcome.
+ * `failure` is the newest unanswered call.
  * @type {(server: Api["Server"], rows?: Api["CountRow"][]) =>
  *   {tone: Tone, text: string, failure?: Api["CountRow"]}} */
 export function healthOf(server, rows = []) {
@@ -76,8 +77,9 @@ export function healthOf(server, rows = []) {
       .sort((one, two) => two.last - one.last)
       .at(0),
   );
+  if (server.failure) return { tone: "deny", text: "Failing", failure };
   if (failure && failure.last >= (answer?.last ?? 0))
-    return { tone: "deny", text: "Failing", failure };
+    return { tone: "unsure", text: "Last call unanswered", failure };
   if (callsIn(rows, "allow")) return { tone: "allow", text: "Responding", failure };
   if (answer) return { tone: "error", text: "Only errors", failure };
   return server.tools

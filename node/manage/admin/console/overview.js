@@ -79,7 +79,7 @@ export async function page({ query, me, signal }) {
   return [
     title(
       "Overview",
-      null,
+      "What agents are doing, and what needs your attention.",
       filters("overview", null, periodChoice(since, { "15m": "Last 15 minutes" })),
     ),
     state,

@@ -1,8 +1,9 @@
-// The Policies page: the active policies, and the dialog for a new one.
+// The Policies page: the active policies, the guardrails, and the dialog for a new one.
 
 import { dialogButton, leave } from "./actions.js";
 import { api, may } from "./api.js";
 import { counted, field, link, time } from "./dom.js";
+import { guardrailsCard } from "./guardrails.js";
 import { badge, panel, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
@@ -40,5 +41,6 @@ export async function page(view) {
         "No policies yet. Adding a server offers a recommended one.",
       ),
     ),
+    await guardrailsCard(view.me),
   ];
 }

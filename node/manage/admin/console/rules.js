@@ -1,6 +1,8 @@
-// Puts the rules of a policy into words.
+// Puts the rules of a policy into words, for every page. A rule is shown by its message, and its
+// patterns and JSON are behind a disclosure.
 
-import { box, el, foreign, span } from "./dom.js";
+import { box, details, el, foreign, prose } from "./dom.js";
+import { parseExactly } from "./json.js";
 import { badge } from "./layout.js";
 import { dataTable } from "./table.js";
 
@@ -40,7 +42,8 @@ const OTHER_OPERATORS = {
 /** @typedef {{users?: string[], groups?: string[]}} Approvers */
 /** @typedef {{ask?: unknown, approvers?: unknown, people?: unknown, approved_by?: Approvers,
  *   reauthenticate?: boolean, wait?: string}} Approval */
-/** @typedef {{counter: string, max: unknown, window: string, scope?: string} & Approval} Limit */
+/** @typedef {{counter: string, max: unknown, window: string, scope?: string,
+ *   increment_from?: string} & Approval} Limit */
 /** @typedef {{deny?: string, only?: string[], require?: Rule[], deny_if?: Rule[], limits?: Limit[]}} ToolRules */
 /** @typedef {{default?: string, description?: string, hide?: string[],
  *   sets?: Record<string, object>, tools?: Record<string, ToolRules>}} PolicyDocument */
@@ -48,16 +51,19 @@ const OTHER_OPERATORS = {
 /** A value that takes more characters is left out of the plain wording. */
 const PLAIN_CHARS = 60;
 
-/** @type {(value: unknown) => string} */
-function briefly(value) {
+/** @type {(op: string, value: unknown) => string} */
+function briefly(op, value) {
+  if (op.endsWith("regex")) return "a pattern";
+  if (Array.isArray(value) && `${value}`.length > PLAIN_CHARS)
+    return `${value.length} listed values`;
+  if (Array.isArray(value)) return value.map((one) => JSON.stringify(one)).join(", ");
   const json = JSON.stringify(value);
-  if (json.length <= PLAIN_CHARS) return json;
-  if (Array.isArray(value)) return `${value.length} listed values`;
-  return typeof value === "string" ? "the policy's pattern" : "the policy's list";
+  if (json.startsWith("{")) return "the policy's list";
+  return json.length <= PLAIN_CHARS ? json : "a long text";
 }
 
-/** @type {(rule: Rule, spell?: (value: unknown) => string) => string} */
-const inWords = ({ conditions = [], marked, refused_by }, spell = JSON.stringify) =>
+/** @type {(rule: Rule) => string} */
+const inWords = ({ conditions = [], marked, refused_by }) =>
   conditions
     .map(({ path, op, value, value_from, sum }) => {
       const subject =
@@ -65,11 +71,11 @@ const inWords = ({ conditions = [], marked, refused_by }, spell = JSON.stringify
         path
           .replace(/^args$/, "the call")
           .replace(/^args\./, "")
-          .replace(/^seen\.(.*)/, "the $1 data that you received, in bytes,");
+          .replace(/^seen\.(.*)/, "the $1 data received, in bytes,");
       if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
-        : `${subject} ${OPERATORS[op] ?? OTHER_OPERATORS[op] ?? op} ${value_from ?? spell(value)}`;
+        : `${subject} ${OPERATORS[op] ?? OTHER_OPERATORS[op] ?? op} ${value_from ?? briefly(op, value)}`;
     })
     .concat(
       marked
@@ -98,72 +104,65 @@ function termsOf(rule, owner = "the owner") {
   return terms.length ? ` (${terms.join(", ")})` : "";
 }
 
-/** @type {(rule: Rule) => string} */
-function denyIfInWords(rule) {
-  const { each, ask } = rule;
+/** @type {(rule: Rule, isRequired: boolean, owner?: string) => string} */
+function sentenceOf(rule, isRequired, owner) {
+  const { each, ask, on_deny } = rule;
+  const effect = ask ? `Needs approval${termsOf(rule, owner)}` : "Denied";
+  if (!inWords(rule)) return `${effect} for every call${on_deny ? `: ${on_deny}` : ""}`;
+  if (on_deny) return `${effect} for some calls: ${on_deny}`;
   const element = each ? `, for one element of ${each.replace(/^args\.|\[\*\]$/g, "")},` : "";
-  const when = inWords(rule)
-    ? `${ask ? "with approval" : "not"} if${element} ${inWords(rule)}`
-    : "always with approval";
-  return when + termsOf(rule);
+  return `${isRequired ? "Only" : effect} if${element} ${inWords(rule)}`;
 }
 
-/** A tool's rules for its user, a sentence for each. A rule's message stands for its conditions.
- * @type {(tool: ToolRules) => string[]} */
-export function plainRules({ deny, require = [], deny_if = [] }) {
-  if (deny !== undefined) return ["Denied"];
-  const required = require.map((rule) =>
-    rule.on_deny ? `Some calls are denied: ${rule.on_deny}` : `Only if ${inWords(rule, briefly)}`,
-  );
-  const stopped = deny_if.map((rule) => {
-    const effect = rule.ask ? `need approval${termsOf(rule, "you")}` : "are denied";
-    if (!inWords(rule)) return `All calls ${effect}`;
-    return rule.on_deny
-      ? `Some calls ${effect}: ${rule.on_deny}`
-      : `Calls ${effect} if ${inWords(rule, briefly)}`;
-  });
-  return [...new Set([...required, ...stopped])];
-}
-
-/** The conditions on a tool's calls, a phrase for each.
- * @type {(tool: ToolRules) => string[]} */
-const conditionsOf = ({ only, require = [], deny_if = [] }) => [
-  ...require.map((rule) => `only if ${inWords(rule)}`),
-  ...deny_if.map(denyIfInWords),
-  ...(only ? [only.length ? `with no arguments but ${only.join(", ")}` : "with no arguments"] : []),
-];
-
-/** Fields that have no wording are shown as JSON, so that nothing is left out.
- * @type {(fields: object) => Child} */
-const asJson = (fields) =>
-  Object.entries(fields).map(([name, value]) =>
-    box("", span("faint", `${name}: `), el("code", {}, foreign(JSON.stringify(value)))),
-  );
-
-/** @type {(tool: ToolRules) => Child} */
-function conditionCell(tool) {
-  const { deny, only, require, deny_if, limits, ...others } = tool;
-  return [
-    deny && box("faint", foreign(deny)),
-    conditionsOf(tool).map((text) => box("", foreign(text[0].toUpperCase() + text.slice(1)))),
-    asJson(others),
+/** A tool's rules, a sentence for each. `owner` is how the reader would call the grant's owner.
+ * @type {(tool: ToolRules, owner?: string) => string[]} */
+export function plainRules({ deny, only, require = [], deny_if = [] }, owner) {
+  if (deny !== undefined) return [deny ? `Denied: ${deny}` : "Denied"];
+  const sentences = [
+    ...require.map((rule) => sentenceOf(rule, true, owner)),
+    ...deny_if.map((rule) => sentenceOf(rule, false, owner)),
+    ...(only ? [`With no arguments${only.length ? ` but ${only.join(", ")}` : ""}`] : []),
   ];
+  return [...new Set(sentences)];
 }
 
-/** @type {(limit: Limit) => Child} */
-const limitCell = ({ counter, max, window, scope, ...others }) =>
-  box(
-    "",
-    `${JSON.stringify(max)} ${counter} per ${window}`,
-    scope && span("faint", ` (${scope})`),
-    asJson(others),
-  );
+/** @type {(limit: Limit) => string} */
+function limitInWords(limit) {
+  const { max, window, scope = "grant", increment_from, ask } = limit;
+  const unit = increment_from ? `in ${increment_from.replace(/^args\./, "")}` : "calls";
+  const holder = scope === "global" ? "in total" : `for each ${scope.replace("owner", "user")}`;
+  const beyond = ask ? `; more needs approval${termsOf(limit)}` : "";
+  return `${JSON.stringify(max)} ${unit} per ${window} ${holder}${beyond}`;
+}
+
+/** @type {(sentences: string[]) => Child} */
+export const sentenceList = (sentences) => sentences.map((one) => box("", el("bdi", {}, prose(one))));
+
+/** Nothing is left out of it, so it also has the fields that have no wording.
+ * @type {(label: string, value: unknown) => Child} */
+const asJson = (label, value) => details(label, el("pre", {}, JSON.stringify(value, null, 2)));
+
+/** A rule, a limit or a tool's entry in JSON, as in a difference. `null` for anything else.
+ * @type {(json: string, list?: string) => string[] | null} */
+export function wordsOfJson(json, list) {
+  try {
+    const value = parseExactly(json);
+    if ("counter" in value) return [limitInWords(value)];
+    if (["conditions", "marked", "refused_by", "ask"].some((field) => field in value))
+      return [sentenceOf(value, list === "require")];
+    const all = [...plainRules(value), ...(value.limits ?? []).map(limitInWords)];
+    return all.length ? all : null;
+  } catch {
+    // A difference can quote any part of a policy, and a draft can have any form.
+    return null;
+  }
+}
 
 /** @type {(tool: ToolRules) => [Tone, string]} */
 function decisionOf(tool) {
   if (tool.deny !== undefined) return ["deny", "Denied"];
   if ([tool.deny_if, tool.limits].flat().some((rule) => rule?.ask)) return ["ask", "Approval"];
-  return ["neutral", conditionsOf(tool).length ? "Conditional" : "Allowed"];
+  return ["neutral", plainRules(tool).length ? "Conditional" : "Allowed"];
 }
 
 /** @type {(policy: PolicyDocument & Record<string, unknown>) => Child} */
@@ -210,19 +209,37 @@ export function ruleTable({
           ({ decision }) => decision && badge(...decision),
         ],
         [
-          "Conditions",
-          ({ rules }) => conditionsOf(rules).join(" "),
-          ({ rules }) => conditionCell(rules),
+          "Rules",
+          ({ rules }) => plainRules(rules).join(" "),
+          ({ rules }) => [
+            sentenceList(plainRules(rules)),
+            Object.keys(rules).length > 0 && asJson("JSON", rules),
+          ],
         ],
         [
           "Limits",
-          ({ rules }) => rules.limits?.[0]?.counter,
-          ({ rules }) => rules.limits?.map(limitCell),
+          ({ rules }) => rules.limits?.map(limitInWords).join(" "),
+          ({ rules }) => sentenceList(rules.limits?.map(limitInWords) ?? []),
         ],
       ],
       null,
       { pageRows: 100 },
     ),
-    asJson(others),
+    Object.keys(others).length > 0 && asJson("Other fields, as JSON", others),
   ];
+}
+
+/** The rule that a JSON pointer leads into, in words.
+ * @type {(policyText: string, pointer: string) => string[]} */
+export function wordsAt(policyText, pointer) {
+  const [, section, tool, list, index] = pointer
+    .split("/")
+    .map((part) => part.replaceAll("~1", "/").replaceAll("~0", "~"));
+  if (section === "default") return ["Denied: the policy does not list this tool"];
+  if (section === "hide") return ["Denied: the policy hides this tool"];
+  const entry = section === "tools" && parseExactly(policyText.replace(/^\ufeff/, "")).tools?.[tool];
+  if (!entry?.[list] && entry?.[list] !== "") return [];
+  const part = Array.isArray(entry[list]) && list !== "only" ? entry[list][index] : undefined;
+  if (list === "limits") return part ? [limitInWords(part)] : [];
+  return plainRules({ [list]: part ? [part] : entry[list] });
 }

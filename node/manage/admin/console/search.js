@@ -29,7 +29,7 @@ export async function page({ query }) {
     ),
   );
   return [
-    title(["Search: ", foreign(wanted)]),
+    title(["Search: ", foreign(wanted)], "The servers, users, grants and calls that match."),
     section(
       "Objects",
       dataTable(

@@ -77,7 +77,8 @@ export async function page({ query, me }) {
       isAdministrator && changeButtons(server, () => warning(name)),
     ),
     warning(name),
-    server.warnings?.map((one) => notice("unsure", prose(one))),
+    server.failure && notice("deny", prose(server.failure)),
+    server.warnings?.map((one) => one !== server.failure && notice("unsure", prose(one))),
     reviews(inventory, isAdministrator, () => warning(name)),
     box(
       "columns",

@@ -3,7 +3,7 @@
 import { dialogButton } from "./actions.js";
 import { api, may, request } from "./api.js";
 import { stillCounting } from "./charts.js";
-import { address, counted, duration, line, link, number, save } from "./dom.js";
+import { address, duration, line, link, number, save } from "./dom.js";
 import { badge, panel, primaryLink, title } from "./layout.js";
 import { callsIn, healthOf } from "./outcomes.js";
 import { currentVersions, fetchVersions } from "./server-evidence.js";
@@ -27,11 +27,11 @@ export async function page(view) {
       succeeded: rows.find(({ outcome }) => outcome === "ok"),
     };
   });
-  const failing = servers.filter(({ health }) => ["deny", "error"].includes(health.tone)).length;
+  const failing = all.filter(({ failure }) => failure).length;
   return [
     title(
       "Servers",
-      `${counted(all.length, "server")}, ${number(failing)} failing. Figures are for the last hour.`,
+      `The MCP servers that clients reach through the gateway: ${number(all.length)} in all, ${number(failing)} failing. Figures are for the last hour.`,
       exportSbom(),
       may(view.me, "administrator") && primaryLink("Add server", "add-server"),
     ),

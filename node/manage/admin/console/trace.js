@@ -16,8 +16,7 @@ const DECISIONS = {
 const shown = ({ decision, rule, message, steps }) => [
   line(
     badge(...DECISIONS[decision]),
-    rule && [" by ", el("code", {}, foreign(rule))],
-    message && [": ", foreign(message)],
+    message ? [" ", foreign(message)] : rule && [" by ", el("code", {}, foreign(rule))],
   ),
   el(
     "ol",

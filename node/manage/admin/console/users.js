@@ -45,7 +45,7 @@ export async function page({ query, me, signal }) {
     "No users yet. A user appears with their first grant, role or SSO sign-in.",
   );
   return [
-    title("Users", `${users} with a grant, a role or an SSO account.`),
+    title("Users", `Review and end the access of ${users} with a grant, a role or an SSO account.`),
     panel(paged("users", query, found, table)),
   ];
 }
