@@ -6,9 +6,11 @@ browser, a colleague or the identity provider.
 """
 
 import os
+import re
 import secrets
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 from harness import REPOSITORY, Results, attempt, released, run, succeeded, wait_until
@@ -28,6 +30,10 @@ MACHINES = {
 }
 MINIO_URL = "http://127.0.0.1:9000"
 INPUTS = Path("inputs")
+REFUND = (
+    "as-user cora tollbook call create_refund charge_id=ch_105 amount=5"
+    " --gateway https://sso.example.com --server payments --sign-in"
+)
 
 
 def issue_certificate(path: Path, names: list[str]) -> None:
@@ -149,13 +155,30 @@ def create_lab() -> dict[str, Machine]:
     return machines
 
 
+def approve_in_browser(tutorial: subprocess.Popen[bytes]) -> None:
+    """Waits for Slack's message about the pending change, and lets Ben follow its link."""
+    received = Path("slack.received")
+    while tutorial.poll() is None:
+        link = re.search(r'https://a\.example\.com:7301/console/#/approvals[^\s"|>]*', read_if_any(received))
+        if link:
+            run("node", HELPERS / "approve.mjs", os.environ["BROWSER_MODULES"], shutil.which("chromium") or "", link[0])
+            return
+        time.sleep(0.5)
+
+
+def read_if_any(path: Path) -> str:
+    return path.read_text() if path.exists() else ""
+
+
 def production() -> Results:
     machines = create_lab()
     anna = as_anna(machines["workstation"])
     try:
         command = [*anna, "VERBOSE=1 /srv/runner/run-page.sh /srv/production.md"]
         with Path("tutorial.log").open("w") as log:
-            subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, check=True)
+            tutorial = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            approve_in_browser(tutorial)
+            assert tutorial.wait() == 0, Path("tutorial.log").read_text()[-3000:]
         yield "the tutorial's commands reach a cluster that passes `doctor --production`"
 
         assert "create_refund" in Path("syslog.received").read_text()
@@ -164,7 +187,7 @@ def production() -> Results:
 
         machines["a"].run("systemctl stop tollbook")
         for _ in range(3):
-            assert "succeeded" in succeeded(attempt(*anna, "as-user cora refund"))
+            assert "succeeded" in succeeded(attempt(*anna, REFUND))
         yield "calls through the load balancer succeed while a node is stopped"
     finally:
         for name, machine in machines.items():

@@ -11,12 +11,17 @@ sso:
     networks: [10.20.0.0/16]
   grants:
     - {server: payments, policy: refunds, groups: [support]}
-  # The first rule that matches a user applies.
+  # The console, to which notifications link.
+  redirects:
+    - https://a.example.com:7301/console/
+    - https://b.example.com:7301/console/
+    - https://c.example.com:7301/console/
+  # The first rule that matches a user applies, and so does each additional one.
   roles:
     - {role: administrator, groups: [platform]}
     - {role: approver, groups: [security]}
-    - {role: responder, groups: [on-call]}
     - {role: auditor, groups: [audit]}
+    - {role: responder, groups: [on-call], additional: true}
 
 scim:
   enabled: true

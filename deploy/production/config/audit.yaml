@@ -9,5 +9,6 @@ destinations:
     console_url: https://a.example.com:7301
 
 settings:
-  retention: 7y
+  # Seven years with their leap days, as long as `archive.lock_period`.
+  retention: 2557d
   capture: {level: arguments, retention: 90d}

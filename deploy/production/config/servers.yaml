@@ -3,7 +3,7 @@ servers:
     url: https://payments.example.com/mcp
     headers:
       Authorization: Bearer {stored:payments}
-    # The gateway connects to a private address only if it is in one of these networks.
+    # With this list, the gateway connects only to addresses in it. Without it, any address works.
     networks: [10.20.0.0/16]
 
 policies:
