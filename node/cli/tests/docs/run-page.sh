@@ -12,6 +12,8 @@ scratch=$(mktemp -d)
 last=$scratch/last-output
 mkdir "$scratch/work"
 cd "$scratch/work"
+# `tollbook call` finds the latest `tollbook dev` there, and pages run side by side.
+[ -n "${SIGN_IN_AS:-}" ] || export XDG_CONFIG_HOME=$scratch/config
 exec 3>&2
 
 finish() {

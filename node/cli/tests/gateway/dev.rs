@@ -26,13 +26,23 @@ fn ask(dir: &Path, command: &[&str]) -> Result<Value, String> {
 
 fn while_running<T>(dir: &Path, flags: &[&str], work: impl FnOnce() -> T) -> (String, String, T) {
     let mut dev = tollbook();
-    dev.args(["dev", "--dir"]).arg(dir).args(flags);
+    dev.args(["dev", "--dir"]).arg(dir).args(flags).env("XDG_CONFIG_HOME", "/dev/null");
     let mut dev = Process::spawn(dev.stderr(Stdio::null()));
     let (endpoint, token) = (dev.after("endpoint"), dev.after("token"));
-    assert_eq!(dev.after("Ctrl-C stops it"), ".");
+    assert!(dev.after("Ctrl-C stops it").starts_with('.'));
     let answer = work();
     assert!(dev.terminate().success());
     (endpoint, token, answer)
+}
+
+#[test]
+fn reused_ports_are_no_change_of_the_configuration() {
+    let space = TempDir::new().unwrap();
+    let dir = space.path().join("trial");
+    for _ in 0..2 {
+        let (_, _, health) = start(&dir, &["status"]);
+        assert_eq!(health["findings"], Value::Array(Vec::new()));
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod compressed;
 mod credentials;
 mod demo;
 mod dev;
+mod dev_server;
 mod durability;
 mod fixture;
 mod listen;

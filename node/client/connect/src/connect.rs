@@ -25,6 +25,7 @@ use tokio_util::codec::{AnyDelimiterCodec, AnyDelimiterCodecError, FramedRead};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+mod fault;
 mod headers;
 mod messages;
 pub mod sign_in;
@@ -39,11 +40,13 @@ use tollbook_upstream::headers::{
     JSON, LAST_EVENT_ID, PROTOCOL_VERSION, SESSION_ID, challenge_parameter,
 };
 use tollbook_upstream::{
-    NotSent, Pool, PoolLimits, ReplyBody, ResponseReadError, Target, text_files, trust,
+    Pool, PoolLimits, ReplyBody, ResponseReadError, Target, text_files, trust,
 };
 
+pub use self::fault::BridgeCause;
+use self::fault::RelayFault;
 use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
-use self::sign_in::{GatewayAccess, SignInClient, SignInError};
+use self::sign_in::{GatewayAccess, SignInClient};
 
 /// The size limit of one message, in either direction.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -108,21 +111,6 @@ struct RelaySession {
     protocol: Option<HeaderValue>,
     /// The client's `initialize`, for when the server has forgotten the session.
     initialize: Option<Bytes>,
-}
-
-/// Why the server's response to a message could not be obtained.
-#[derive(Debug, thiserror::Error)]
-enum RelayFault {
-    #[error("the response was interrupted; the call may have run")]
-    Broken(#[from] ResponseReadError),
-    #[error("sign-in failed: {0}")]
-    SignIn(#[from] SignInError),
-    #[error("the gateway rejected the token; {0}")]
-    Token(String),
-    #[error("cannot connect to the endpoint; the request was not sent")]
-    Unsent(#[from] NotSent),
-    #[error("the server responded with status {0} and no message")]
-    Wordless(StatusCode),
 }
 
 /// How a stream of events ended.
@@ -306,7 +294,8 @@ impl Bridge {
         let answered = self.try_ask(id, method, message, value, heard).await;
         if let Err(fault) = answered {
             let text = fault.to_string();
-            let error = reply::error(502, Some(id), reply::UPSTREAM, &text, None);
+            let cause = serde_json::to_string(&fault.cause()).ok();
+            let error = reply::error(502, Some(id), reply::UPSTREAM, &text, cause.as_deref());
             self.answer(error.body.into()).await;
         }
     }

@@ -4,4 +4,5 @@
 pub mod browser;
 pub mod client;
 pub mod connect;
+pub mod mcp_client;
 pub mod token_file;

@@ -51,7 +51,7 @@ pub enum MachineCommand<Node: Args> {
     /// plaintext secret. The client is detected by file name.
     #[command(after_help = "Examples:\n  \
         tollbook client import\n  \
-        tollbook client import ~/.cursor/mcp.json --apply --user anna --policy read-only\n  \
+        tollbook client import ~/.cursor/mcp.json --yes --user anna --policy read-only\n  \
         tollbook client import --undo")]
     Import {
         #[command(flatten)]

@@ -35,6 +35,13 @@ pub struct Connect {
     /// Use single sign-on in a browser instead of a token
     #[arg(long, conflicts_with = "token_file")]
     sign_in: bool,
+    #[command(flatten)]
+    tls: GatewayTlsArgs,
+}
+
+/// How a client trusts the gateway, and proves itself to it.
+#[derive(Args, Debug)]
+pub struct GatewayTlsArgs {
     /// PEM file of the private CA that issued the gateway's certificate
     #[arg(long, value_name = "FILE", env = "TOLLBOOK_CA_FILE")]
     ca_file: Option<PathBuf>,
@@ -46,30 +53,42 @@ pub struct Connect {
     client_key: Option<PathBuf>,
 }
 
+impl GatewayTlsArgs {
+    pub fn target(&self, url: &str) -> Result<Target, DesktopFailure> {
+        let target = Target::parse(url);
+        let target =
+            target.map_err(|error| DesktopFailure::new("TB-CONNECT-URL", Exit::Usage, error))?;
+        let ca = self.ca_file.as_deref().map(PrivateCa::read).transpose();
+        let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
+        let identity = self.client_certificate.as_ref().map(|certificate| {
+            let key = self.client_key.as_ref().unwrap_or(certificate);
+            let identity = ClientIdentity::read(certificate, key)?;
+            check_dates(&identity, Clock::default().wall())
+                .map(|()| identity)
+                .map_err(|fault| TlsFileError { path: certificate.clone(), fault })
+        });
+        Ok(target.presenting(identity.transpose().map_err(ClientError::TlsFile)?))
+    }
+}
+
+/// The given token, or else one from a sign-in.
+pub async fn access(
+    target: &Target,
+    token: Option<GatewayAccess>,
+) -> Result<(GatewayAccess, Option<SignInClient>), DesktopFailure> {
+    if let Some(token) = token {
+        return Ok((token, None));
+    }
+    let failed = |error| DesktopFailure::new("TB-CONNECT-SIGN-IN", Exit::Failed, error);
+    let client = SignInClient::open(target.clone(), &trust(), note).map_err(failed)?;
+    Ok((client.bearer(None).await.map_err(failed)?, Some(client)))
+}
+
 pub fn run(asked: &Connect) -> Result<Exit, DesktopFailure> {
-    let token = asked.token_file.as_deref().map(GatewayAccess::from_file);
-    let token = token.transpose()?;
-    let target = Target::parse(&asked.url);
-    let target =
-        target.map_err(|error| DesktopFailure::new("TB-CONNECT-URL", Exit::Usage, error))?;
-    let ca = asked.ca_file.as_deref().map(PrivateCa::read).transpose();
-    let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
-    let identity = asked.client_certificate.as_ref().map(|certificate| {
-        let key = asked.client_key.as_ref().unwrap_or(certificate);
-        let (identity, path) = (ClientIdentity::read(certificate, key)?, certificate.clone());
-        check_dates(&identity, Clock::default().wall())
-            .map(|()| identity)
-            .map_err(|fault| TlsFileError { path, fault })
-    });
-    let target = target.presenting(identity.transpose().map_err(ClientError::TlsFile)?);
+    let token = asked.token_file.as_deref().map(GatewayAccess::from_file).transpose()?;
+    let target = asked.tls.target(&asked.url)?;
     let runtime = Runtime::new().map_err(ClientError::Runtime)?;
-    let access = if let Some(token) = token {
-        (token, None)
-    } else {
-        let failed = |error| DesktopFailure::new("TB-CONNECT-SIGN-IN", Exit::Failed, error);
-        let client = SignInClient::open(target.clone(), &trust(), note).map_err(failed)?;
-        (runtime.block_on(client.bearer(None)).map_err(failed)?, Some(client))
-    };
+    let access = runtime.block_on(access(&target, token))?;
     let joined = runtime.block_on(connect(target, access, stdin(), stdout()));
     // Do not wait for the thread that may still be blocked on stdin.
     runtime.shutdown_background();

@@ -20,6 +20,7 @@ mod approval;
 mod archive;
 mod audit;
 mod backup;
+mod call;
 mod check;
 mod client;
 mod cluster;
@@ -28,6 +29,7 @@ mod console;
 mod credential;
 mod declarative;
 mod destination;
+mod dev;
 mod doctor;
 mod failure;
 mod findings;
@@ -37,6 +39,7 @@ mod init;
 mod issuer;
 mod join;
 mod keys;
+mod list_filter;
 mod load;
 mod location;
 mod lock;
@@ -94,7 +97,8 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum TopLevelCommand {
     Demo(run::Demo),
-    Dev(run::Dev),
+    Dev(dev::Dev),
+    Call(call::ToolCallArgs),
     Init(init::Init),
     Join(join::JoinCluster),
     Serve(run::ServeArgs),
@@ -276,6 +280,7 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     {
         return hook::run(&asked).into();
     }
+    let wants_json = usage::wants_json(&arguments);
     // Not a hidden subcommand, because clap offers those in tips and shell completions.
     let ran = if arguments.get(1).is_some_and(|word| word == "confine") {
         sandbox::SandboxArgs::try_parse_from(arguments.into_iter().skip(1)).map(sandbox::run)
@@ -297,8 +302,8 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     };
     match ran {
         Ok(Ok(exit)) => exit.into(),
-        Ok(Err(failure)) => failure.report(),
-        Err(error) => usage::report(error),
+        Ok(Err(failure)) => failure.report(wants_json),
+        Err(error) => usage::report(error, wants_json),
     }
 }
 
@@ -311,7 +316,8 @@ fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
 fn run(command: TopLevelCommand, asked: Option<OutputForm>) -> Result<Exit, Failure> {
     let form = asked.unwrap_or(OutputForm::Table);
     match command {
-        TopLevelCommand::Dev(dev) => run::dev(dev),
+        TopLevelCommand::Dev(asked) => dev::run(asked),
+        TopLevelCommand::Call(asked) => call::run(&asked, form.plain()?),
         TopLevelCommand::Demo(demo) => run::demo(&demo),
         TopLevelCommand::Init(init) => init::run(init, form.plain()?),
         TopLevelCommand::Join(join) => join::run(join, form.plain()?),

@@ -2,18 +2,15 @@
 
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
-
 use tollbook_base::signals::StopSignal;
 use tollbook_control::config::{LogConfig, LogFormat};
-use tollbook_control::dir::{read_secret, write_atomically};
 use tollbook_daemon::node::StartOptions;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_gate::tool_poll::survey;
 use tollbook_state::command::TwoPersonMode;
 
-use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant, DevPorts};
+use crate::dev_gateway::{DevGateway, DevGatewayError, DevGrant};
+use crate::dev_home::{DevHome, LastStart, client_configuration, shell_word};
 use crate::sample_workload::SampleWorkload;
 use crate::serve::log::ProcessLog;
 
@@ -21,20 +18,11 @@ use crate::serve::log::ProcessLog;
 const POLICY: &str = include_str!("../../../../deploy/policies/refund-over-100-unsafe.json");
 const NAME: &str = "refund-over-100";
 
-/// The file in the directory that holds [`LastStart`].
-const LAST_START: &str = "dev.json";
 /// Only problems and restarts of servers, so that the instructions stay on the screen.
 const LOG_LEVEL: &str = "warn,tollbook_upstream::stdio=info";
 
 const LOCKED_NOTICE: &str = "The two-person mode is `everything`, so no sample data is added and \
     the grant is not renewed.\nIf it has expired, request `tollbook grant extend dev`.\n";
-
-/// The ports and token that clients were configured with, which the next start reuses.
-#[derive(Default, Serialize, Deserialize)]
-struct LastStart {
-    ports: DevPorts,
-    token: String,
-}
 
 /// Why the development node failed.
 #[derive(Debug, thiserror::Error)]
@@ -58,22 +46,14 @@ pub async fn run(
     show: &mut dyn FnMut(&str),
 ) -> Result<(), DevError> {
     let stop = StopSignal::in_terminal().map_err(DevError::Signal)?;
-    let home = match dir {
-        Some(dir) => Home::Kept(dir),
-        None => {
-            Home::Temporary(TempDir::with_prefix("tollbook-dev-").map_err(DevError::Temporary)?)
-        }
-    };
-    let file = home.path().join(LAST_START);
-    let last = read_secret(&file).ok();
-    let last: Option<LastStart> = last.and_then(|text| serde_json::from_str(&text).ok());
-    let last = last.unwrap_or_default();
+    let home = DevHome::new(dir).map_err(DevError::Temporary)?;
+    let last = LastStart::read(&home.path).unwrap_or_default();
     let start = StartOptions { is_dev: true, ..StartOptions::default() };
-    let trial = DevGateway::start_with(&home.path(), (port, last.ports), start).await?;
+    let trial = DevGateway::start_with(&home.path, port, last.ports, start).await?;
     let log =
         ProcessLog::start(&LogConfig { level: LOG_LEVEL.to_owned(), format: LogFormat::Text });
     let served = tokio::select! {
-        served = Box::pin(serve(&trial, (&home, &last), has_sample_data, stop, show)) => served,
+        served = Box::pin(serve(&trial, &home, &last, has_sample_data, stop, show)) => served,
         () = log.summarise_regularly() => Ok(()),
     };
     // Also after an error: a node must not outlive its runtime.
@@ -83,7 +63,8 @@ pub async fn run(
 
 async fn serve(
     trial: &DevGateway,
-    (home, last): (&Home, &LastStart),
+    home: &DevHome,
+    last: &LastStart,
     has_sample_data: bool,
     mut stop: StopSignal,
     show: &mut dyn FnMut(&str),
@@ -96,11 +77,10 @@ async fn serve(
     if let Err(reason) = survey(&trial.running.node.gateway, trial.server).await {
         tracing::warn!(reason, "the sample server did not list its tools");
     }
-    let grant = grant(trial, &last.token).await?;
-    let now = LastStart { ports: trial.ports(), token: grant.token.expose().to_owned() };
-    let text = serde_json::to_vec(&now).unwrap_or_default();
-    write_atomically(&home.path().join(LAST_START), &text, 0o600)?;
-    let has_changed = (last.ports.data, &last.token) != (now.ports.data, &now.token);
+    let grant = grant(trial, last).await?;
+    let token = grant.token.expose().to_owned();
+    let now = LastStart { ports: trial.ports(), token, server: "sample".to_owned() };
+    now.write(&home.path)?;
     let scene = if has_sample_data && !trial.is_locked() {
         Some(Box::pin(SampleWorkload::create(trial)).await?)
     } else {
@@ -109,11 +89,7 @@ async fn serve(
     // Without a sign-in link, the user enters the admin token in the console.
     let console = trial.running.node.console_link().unwrap_or_default();
     let mut text = what_to_try(trial, &grant, home, &console);
-    if has_changed && !last.token.is_empty() {
-        text.push_str(
-            "The endpoint or the token differs from the last start: update your clients.\n",
-        );
-    }
+    text.push_str(now.change_since(last));
     if trial.is_locked() {
         text.push_str(LOCKED_NOTICE);
     }
@@ -129,8 +105,9 @@ async fn serve(
 }
 
 /// The grant of the last start if its token still works, or else a new one in its place.
-async fn grant(trial: &DevGateway, token: &str) -> Result<DevGrant, DevGatewayError> {
-    if let Ok(token) = Token::parse_as(TokenClass::Grant, token)
+async fn grant(trial: &DevGateway, last: &LastStart) -> Result<DevGrant, DevGatewayError> {
+    if matches!(&*last.server, "" | "sample")
+        && let Ok(token) = Token::parse_as(TokenClass::Grant, &last.token)
         && let Some(grant) = trial.renew(token).await?
     {
         return Ok(grant);
@@ -144,35 +121,9 @@ async fn grant(trial: &DevGateway, token: &str) -> Result<DevGrant, DevGatewayEr
     trial.grant("dev", trial.server, Some(NAME)).await
 }
 
-enum Home {
-    Kept(PathBuf),
-    Temporary(TempDir),
-}
-
-impl Home {
-    fn path(&self) -> PathBuf {
-        match self {
-            Self::Kept(dir) => dir.clone(),
-            Self::Temporary(dir) => dir.path().join("node"),
-        }
-    }
-}
-
-fn what_to_try(trial: &DevGateway, grant: &DevGrant, home: &Home, console: &str) -> String {
-    let (endpoint, token) = (&grant.endpoint, grant.token.expose());
-    let call = |amount: u32| {
-        format!(
-            "curl -s {endpoint} -H 'Authorization: Bearer {token}' \\\n    \
-             -H 'Content-Type: application/json' \\\n    \
-             -H 'Accept: application/json, text/event-stream' \\\n    \
-             -H 'MCP-Protocol-Version: 2026-07-28' -H 'Mcp-Method: tools/call' \\\n    \
-             -H 'Mcp-Name: create_refund' -d '{{\"jsonrpc\":\"2.0\",\"id\":1,\
-             \"method\":\"tools/call\",\"params\":{{\"name\":\"create_refund\",\
-             \"arguments\":{{\"charge_id\":\"ch_105\",\"amount\":{amount}}},\"_meta\":{{\
-             \"io.modelcontextprotocol/protocolVersion\":\"2026-07-28\",\
-             \"io.modelcontextprotocol/clientCapabilities\":{{}}}}}}}}'"
-        )
-    };
+fn what_to_try(trial: &DevGateway, grant: &DevGrant, home: &DevHome, console: &str) -> String {
+    let endpoint = &grant.endpoint;
+    let token = grant.token.expose();
     format!(
         "DEV MODE: not for production. A gateway in front of the sample server at {sample}.\n\n\
          endpoint   {endpoint}\n\
@@ -180,26 +131,17 @@ fn what_to_try(trial: &DevGateway, grant: &DevGrant, home: &Home, console: &str)
          admin      http://{admin}   (token in {dir}/admin.token)\n\
          console    http://{admin}{console}\n\
          policy     {NAME}: refunds up to 100\n\n\
-         Claude Code\n  claude mcp add --transport http tollbook {endpoint} \\\n    \
-         --header 'Authorization: Bearer {token}'\n\
-         Cursor (.cursor/mcp.json)\n  {{\"mcpServers\":{{\"tollbook\":{{\"url\":\"{endpoint}\",\
-         \"headers\":{{\"Authorization\":\"Bearer {token}\"}}}}}}}}\n\
-         Codex (~/.codex/config.toml)\n  [mcp_servers.tollbook]\n  url = \"{endpoint}\"\n  \
-         http_headers = {{ Authorization = \"Bearer {token}\" }}\n\n\
-         allowed\n  {allowed}\n\
-         denied\n  {denied}\n\n\
+         {clients}\n\
+         allowed\n  tollbook call create_refund charge_id=ch_105 amount=50 --dir {dir}\n\
+         denied\n  tollbook call create_refund charge_id=ch_105 amount=500000 --dir {dir}\n\n\
          list the calls, then show one with its arguments\n  \
          tollbook audit calls --dir {dir}\n  \
          tollbook audit show CALL --dir {dir}\n\n\
-         Ctrl-C stops it{kept}.\n",
+         {stop} To protect your own server, run `tollbook dev -- COMMAND`.\n",
         sample = trial.sample.url(),
         admin = trial.running.admin,
-        dir = home.path().display(),
-        allowed = call(50),
-        denied = call(500_000),
-        kept = match home {
-            Home::Kept(_) => "",
-            Home::Temporary(_) => " and deletes its data",
-        },
+        dir = shell_word(&home.path.to_string_lossy()),
+        clients = client_configuration("tollbook", endpoint, token),
+        stop = home.how_to_stop(),
     )
 }

@@ -86,36 +86,22 @@ impl DevGateway {
         port: u16,
         start: StartOptions,
     ) -> Result<Self, DevGatewayError> {
-        Self::start_with(dir, (port, DevPorts::default()), start).await
+        Self::start_with(dir, port, DevPorts::default(), start).await
     }
 
-    /// Like [`Self::start`]. A nonzero `port` overrides the directory's setting, which in turn
-    /// overrides the `former` port.
+    /// Like [`Self::start`], with the ports of an earlier start.
     pub async fn start_with(
         dir: &Path,
-        (port, former): (u16, DevPorts),
+        port: u16,
+        former: DevPorts,
         start: StartOptions,
     ) -> Result<Self, DevGatewayError> {
-        // Initialize only a missing or empty directory, so that a damaged one reports its error.
-        let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
-        let dir = if is_new { Dir::init(dir, &config(port))? } else { Dir::open(dir)? };
-        let mut config = dir.config()?;
-        if port != 0 {
-            config.listen.data = local(port);
-        }
-        for (address, former) in
-            [(&mut config.listen.data, former.data), (&mut config.listen.admin, former.admin)]
-        {
-            if *address == local(0) {
-                *address = local(if_free(former).await);
-            }
-        }
         let tasks = TaskTracker::new();
         let listener = TcpListener::bind(("127.0.0.1", if_free(former.sample).await))
             .await
             .map_err(DevGatewayError::Sample)?;
         let sample = Sample::start(listener, &tasks).map_err(DevGatewayError::Sample)?;
-        let running = ServingNode::start(dir, config, start).await?;
+        let running = start_node(dir, port, former, "", start).await?;
         let mut trial = Self { running, sample, server: ServerId([0; 16]), tasks };
         match trial.put_server("sample", trial.sample.url()).await {
             Ok(server) => trial.server = server,
@@ -293,6 +279,34 @@ impl DevGateway {
             Err(error) => Err(DevGatewayError::Change { what, answer: error.to_string() }),
         }
     }
+}
+
+/// Starts a loopback-only node with `settings` in TOML. A nonzero `port` overrides the directory's
+/// setting, which in turn overrides the `former` port.
+pub(crate) async fn start_node(
+    dir: &Path,
+    port: u16,
+    former: DevPorts,
+    settings: &str,
+    start: StartOptions,
+) -> Result<ServingNode, DevGatewayError> {
+    // Initialize only a missing or empty directory, so that a damaged one reports its error.
+    let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
+    let dir = if is_new { Dir::init(dir, &config(port))? } else { Dir::open(dir)? };
+    let mut listen = dir.config()?.listen;
+    if port != 0 {
+        listen.data = local(port);
+    }
+    for (address, former) in [(&mut listen.data, former.data), (&mut listen.admin, former.admin)] {
+        if *address == local(0) {
+            *address = local(if_free(former).await);
+        }
+    }
+    let settings =
+        format!("{settings}[listen]\ndata = \"{}\"\nadmin = \"{}\"\n", listen.data, listen.admin);
+    let dir = dir.with_dev_settings(settings);
+    let config = dir.config()?;
+    Ok(ServingNode::start(dir, config, start).await?)
 }
 
 fn local(port: u16) -> Address {

@@ -7,6 +7,7 @@ pub mod commands;
 pub mod demo;
 pub mod dev;
 pub mod dev_gateway;
+mod dev_home;
 mod sample_workload;
 pub mod scenario;
 pub mod serve;

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 use self::corrections::{correct, known};
 use self::exceptions::ApprovalException;
-use crate::classify::ToolClass::{Destroy, Execute, Money, Read, Secret, Send, Write};
+use crate::classify::ToolClass::{self, Destroy, Execute, Money, Read, Secret, Send, Write};
 use crate::classify::{ClassifiedTool, DestinationCheck, ToolSubjects};
 use crate::document::{UnwritablePolicy, formatted, name_fault, push, set};
 use crate::facts::OperatorFacts;

@@ -10,7 +10,7 @@ use tollbook_report::{SignedRecords, WorkingPaper};
 pub(crate) use super::gaps::ChainedLog;
 use super::population::{CallSurvey, PaperDraft, Population};
 use super::sets::SetSurvey;
-use super::{CallPayloads, FirstPass, PayloadAccess, RecheckError, TellEvent, first_pass};
+use super::{CallPayloads, PayloadAccess, RecheckError, TellEvent, first_pass};
 
 /// An export or a log, and how to verify and decrypt it.
 #[derive(Debug)]

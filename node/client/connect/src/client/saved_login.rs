@@ -1,4 +1,5 @@
-//! Stores the tokens of `tollbook login`, and the address of the latest one.
+//! Stores the tokens of `tollbook login`, the address of the latest one, and the directory of the
+//! latest `tollbook dev`.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,6 +12,7 @@ use url::Url;
 use tollbook_audit::platform::create_private_folder;
 
 const ADDRESS_FILE: &str = "login-address";
+const DEV_FILE: &str = "dev-directory";
 
 /// The directory `tollbook` in the user's configuration directory.
 #[derive(Debug)]
@@ -26,6 +28,21 @@ impl SavedLogins {
     pub fn latest_address(&self) -> Option<String> {
         let address = fs::read_to_string(self.0.join(ADDRESS_FILE)).ok()?;
         Some(address.trim().to_owned())
+    }
+
+    pub fn latest_dev(&self) -> Option<PathBuf> {
+        Some(fs::read_to_string(self.0.join(DEV_FILE)).ok()?.trim_end_matches('\n').into())
+    }
+
+    pub fn save_dev(&self, dir: &Path) -> io::Result<()> {
+        create_private_folder(&self.0)?;
+        self.write(&self.0.join(DEV_FILE), &dir.to_string_lossy())
+    }
+
+    /// Does nothing if another `tollbook dev` has started since.
+    pub fn forget_dev(&self, dir: &Path) -> io::Result<()> {
+        let is_latest = self.latest_dev().is_some_and(|latest| latest == dir);
+        if is_latest { fs::remove_file(self.0.join(DEV_FILE)) } else { Ok(()) }
     }
 
     /// Each scheme, host and port has its own file, so a token is sent only where it came from.

@@ -10,6 +10,7 @@ use http::Method;
 use tollbook_api::{ApprovalReason, AskedCall, AskedCallInFull, NewCallValue, RefusalReason};
 use tollbook_base::text::spelled_out;
 
+use super::list_filter::{ServerFilter, UserFilter};
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::client::AdminClient;
 
@@ -22,13 +23,15 @@ const HEADS: [&str; 8] = ["id", "status", "owner", "grant", "server", "what", "a
 pub(super) enum ApprovalCommand {
     /// List approval requests that have not expired
     #[command(after_help = "Examples:\n  \
-        tollbook approval list\n  \
+        tollbook approval list --status waiting\n  \
         tollbook approval list --follow")]
     #[command(alias = "ls")]
     List {
         /// Print each pending request on one line, and wait for new ones
         #[arg(long, short)]
         follow: bool,
+        #[command(flatten)]
+        filter: RequestFilter,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -78,14 +81,38 @@ pub(super) struct OneRequest {
     node: NodeArgs,
 }
 
+#[derive(Args, Debug)]
+pub(super) struct RequestFilter {
+    #[command(flatten)]
+    server: ServerFilter,
+    #[command(flatten)]
+    user: UserFilter,
+    /// List only the requests with this status
+    #[arg(long, value_parser = ["waiting", "approved", "refused", "void"])]
+    status: Option<String>,
+}
+
+impl RequestFilter {
+    fn apply(&self, client: &AdminClient, all: &mut Vec<AskedCall>) -> Result<(), Failure> {
+        self.user.retain(all, |request| request.owner.as_deref());
+        all.retain(|request| self.status.as_ref().is_none_or(|status| request.status == *status));
+        self.server.retain(client, all, |request, server| request.server == server.name)
+    }
+}
+
 pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        ApprovalCommand::List { follow, node } => {
+        ApprovalCommand::List { follow, filter, node } => {
             let client = node.client()?;
-            let all: Vec<AskedCall> = client.list("approvals", &[])?;
+            let fetch = || {
+                let mut all = client.list("approvals", &[])?;
+                filter.apply(&client, &mut all).map(|()| all)
+            };
+            let all = fetch()?;
             if follow {
-                return self::follow(&client, all, output);
+                return self::follow(fetch, all, output);
             }
+            filter.user.note_if_empty(&all);
             out::list(output, &all, &HEADS, cells)?;
         }
         ApprovalCommand::Show(OneRequest { id, node }) => {
@@ -123,7 +150,11 @@ pub(super) fn run(command: ApprovalCommand, output: Output) -> Result<Exit, Fail
 
 /// Polls for new requests. Continues through elections and restarts, and ends when the token is no
 /// longer accepted.
-fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Result<Exit, Failure> {
+fn follow(
+    fetch: impl Fn() -> Result<Vec<AskedCall>, Failure>,
+    mut all: Vec<AskedCall>,
+    output: Output,
+) -> Result<Exit, Failure> {
     let (mut printed, mut is_away) = (BTreeSet::new(), false);
     loop {
         for request in all.iter().filter(|one| {
@@ -136,7 +167,7 @@ fn follow(client: &AdminClient, mut all: Vec<AskedCall>, output: Output) -> Resu
         }
         printed = all.iter().map(|one| one.id.clone() + &one.call).collect();
         thread::sleep(FOLLOW_EVERY);
-        match client.list("approvals", &[]).map_err(Failure::from) {
+        match fetch() {
             Ok(now) => (all, is_away) = (now, false),
             Err(failure) if !matches!(failure.exit(), Exit::Failed | Exit::Temporary) => {
                 return Err(failure);

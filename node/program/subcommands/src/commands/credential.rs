@@ -15,6 +15,7 @@ use tollbook_api::{
 use tollbook_control::dir::read_secret;
 use tollbook_upstream::text_files;
 
+use super::list_filter::UserFilter;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 /// The most bytes read from stdin. It exceeds the size limit of a credential.
@@ -30,7 +31,12 @@ pub(super) enum CredentialCommand {
     /// List credentials, without their values
     #[command(after_help = "Example:\n  tollbook credential list")]
     #[command(alias = "ls")]
-    List(CredentialListArgs),
+    List {
+        #[command(flatten)]
+        user: UserFilter,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
     /// Show a credential, without its value
     #[command(after_help = "Example:\n  tollbook credential show github --user anna")]
     #[command(alias = "get")]
@@ -132,8 +138,10 @@ pub(super) struct OwnerNameArgs {
 pub(super) fn run(command: CredentialCommand, output: Output) -> Result<Exit, Failure> {
     match command {
         CredentialCommand::Set(set) => self::set(set, output)?,
-        CredentialCommand::List(CredentialListArgs { node }) => {
-            let all: Vec<Credential> = node.client()?.list("credentials", &[])?;
+        CredentialCommand::List { user, node } => {
+            let mut all: Vec<Credential> = node.client()?.list("credentials", &[])?;
+            user.retain(&mut all, |one| one.owner.as_deref());
+            user.note_if_empty(&all);
             let heads = ["name", "owner", "version", "set", "by"];
             out::list(output, &all, &heads, |one| {
                 vec![

@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use serde_json::json;
 use thiserror::Error;
 use tracing::Level;
 
@@ -15,7 +16,7 @@ use tollbook_terminal::failure::error_lines;
 use tollbook_tokens::files::SecretFileError;
 use tollbook_verify::failure::{CommandFailure, Exit};
 
-use super::out::message;
+use super::out::{message, note};
 use crate::client::ClientError;
 use crate::serve::log;
 
@@ -100,7 +101,7 @@ fn advice(cause: &io::Error) -> &'static str {
 
 impl Failure {
     /// Prints the error to stderr, and returns the exit code.
-    pub fn report(&self) -> ExitCode {
+    pub fn report(&self, wants_json: bool) -> ExitCode {
         if matches!(self, Self::Closed) {
             return Exit::Done.into();
         }
@@ -110,6 +111,11 @@ impl Failure {
             log::say(Level::ERROR, &lines.join(";"));
         } else {
             lines.iter().for_each(|line| message(line));
+        }
+        if wants_json {
+            let causes = std::iter::successors(self.cause(), |error| (*error).source());
+            let causes = Vec::from_iter(causes.map(ToString::to_string));
+            print_json(self.code(), self.exit(), &self.to_string(), &causes);
         }
         self.exit().into()
     }
@@ -156,6 +162,12 @@ impl Failure {
             Self::Node { exit, .. } | Self::Proof { exit, .. } => *exit,
         }
     }
+}
+
+/// Prints an error as the last line of stderr, because stdout has only data.
+pub(super) fn print_json(code: &str, exit: Exit, message: &str, causes: &[String]) {
+    let error = json!({"code": code, "exit": exit.code(), "message": message, "causes": causes});
+    note(&json!({ "error": error }).to_string());
 }
 
 pub(super) fn of_dir(error: &DirError) -> Exit {

@@ -13,6 +13,7 @@ use tollbook_audit::time_input::{TimeInput, span};
 use tollbook_base::times::time;
 use tollbook_control::config::write_duration;
 
+use super::list_filter::{ServerFilter, UserFilter};
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
 #[derive(Debug, Subcommand)]
@@ -154,6 +155,13 @@ impl From<BindingArgs> for GrantBinding {
 #[derive(Args, Debug)]
 pub(super) struct GrantListArgs {
     #[command(flatten)]
+    server: ServerFilter,
+    #[command(flatten)]
+    user: UserFilter,
+    /// List only the grants with this status
+    #[arg(long, value_parser = ["live", "expired", "not-yet-valid", "revoked"])]
+    status: Option<String>,
+    #[command(flatten)]
     node: NodeArgs,
 }
 
@@ -190,9 +198,7 @@ pub(super) struct Extend {
 pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> {
     match grant {
         GrantCommand::Create(create) => self::create(create, output)?,
-        GrantCommand::List(GrantListArgs { node }) => {
-            list(node, output)?;
-        }
+        GrantCommand::List(asked) => list(asked, output)?,
         GrantCommand::Show(GrantNameArgs { name, node }) => {
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
@@ -229,8 +235,17 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
     Ok(Exit::Done)
 }
 
-fn list(node: NodeArgs, output: Output) -> Result<(), Failure> {
-    let grants: Vec<api::Grant> = node.client()?.list("grants", &[])?;
+fn list(asked: GrantListArgs, output: Output) -> Result<(), Failure> {
+    let client = asked.node.client()?;
+    let mut grants: Vec<api::Grant> = client.list("grants", &[])?;
+    asked.user.retain(&mut grants, |grant| grant.owner.as_deref());
+    asked.server.retain(&client, &mut grants, |grant, server| {
+        grant.server == server.name || grant.servers.iter().any(|it| it.server == server.name)
+    })?;
+    if let Some(wanted) = asked.status {
+        grants.retain(|grant| status(grant.status).replace(' ', "-") == wanted);
+    }
+    asked.user.note_if_empty(&grants);
     let heads = ["name", "id", "server", "policy", "owner", "status", "expires"];
     out::list(output, &grants, &heads, |grant| {
         vec![

@@ -6,6 +6,7 @@ use http::Method;
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_connect::client::AdminClient;
 
+use super::list_filter::ServerFilter;
 use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
@@ -20,12 +21,14 @@ pub(super) enum GuardrailCommand {
     Attach(GuardrailArgs),
     /// Stop applying a guardrail, which widens access
     ///
-    /// Without --all, --teams or --servers, it is detached everywhere.
+    /// Without --all, --teams or --server, it is detached everywhere.
     #[command(after_help = "Example:\n  tollbook guardrail detach pci --teams billing")]
     Detach(GuardrailArgs),
     /// List guardrails, and where they apply
     #[command(alias = "ls", after_help = "Example:\n  tollbook guardrail list")]
     List {
+        #[command(flatten)]
+        server: ServerFilter,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -50,7 +53,7 @@ pub(super) struct GuardrailArgs {
     #[arg(long, value_name = "TEAM,…", value_delimiter = ',')]
     teams: Vec<String>,
     /// These servers
-    #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
+    #[arg(long = "server", alias = "servers", value_name = "SERVER,…", value_delimiter = ',')]
     servers: Vec<String>,
     #[command(flatten)]
     node: NodeArgs,
@@ -62,8 +65,11 @@ pub(super) fn run(command: GuardrailCommand, output: Output) -> Result<Exit, Fai
     match command {
         GuardrailCommand::Attach(asked) => attach(asked, output)?,
         GuardrailCommand::Detach(asked) => detach(asked, output)?,
-        GuardrailCommand::List { node } => {
-            let all: Vec<AttachedGuardrail> = node.client()?.get(&["guardrails"])?;
+        GuardrailCommand::List { server, node } => {
+            let client = node.client()?;
+            let mut all: Vec<AttachedGuardrail> = client.get(&["guardrails"])?;
+            server
+                .retain(&client, &mut all, |one, server| server.guardrails.contains(&one.policy))?;
             out::list(output, &all, &HEADS, cells)?;
         }
         GuardrailCommand::Show { policy, node } => {
@@ -84,7 +90,7 @@ fn find(client: &AdminClient, policy: &str) -> Result<Option<AttachedGuardrail>,
 
 fn not_attached(policy: &str, place: &str) -> Failure {
     let message = format!("`{policy}` is not attached{place}; see `tollbook guardrail list`");
-    failure("TB-ADMIN-GUARDRAIL", Exit::Failed, std::io::Error::other(message))
+    failure("TB-ADMIN-GUARDRAIL", Exit::NotFound, std::io::Error::other(message))
 }
 
 fn attach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {

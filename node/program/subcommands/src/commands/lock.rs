@@ -5,6 +5,7 @@ use http::Method;
 
 use tollbook_api::{LockEnd, LockInfo, LockRemoval, NewLock};
 
+use super::list_filter::{ServerFilter, UserFilter};
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 use crate::client::ClientError;
 
@@ -19,8 +20,17 @@ pub(super) enum LockSubcommand {
         tollbook lock add --server bank --tool send_payment --for 4h --reason 'INC-4712'")]
     Add(LockAddArgs),
     /// List active locks
+    ///
+    /// `--server` and `--user` leave out only the locks that name another server or user.
     #[command(after_help = "Example:\n  tollbook lock list")]
-    List(NodeArgs),
+    List {
+        #[command(flatten)]
+        server: ServerFilter,
+        #[command(flatten)]
+        user: UserFilter,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
     /// Extend or shorten a lock
     ///
     /// Under two-person approval, shortening needs an approver, and the command exits with 75.
@@ -83,7 +93,15 @@ pub(super) struct LockAddArgs {
 pub(super) fn run(command: LockSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
         LockSubcommand::Add(args) => add(args, output)?,
-        LockSubcommand::List(node) => list(&node.client()?.list("locks", &[])?, output)?,
+        LockSubcommand::List { server, user, node } => {
+            let client = node.client()?;
+            let mut all: Vec<LockInfo> = client.list("locks", &[])?;
+            all.retain(|lock| lock.user.as_deref().is_none_or(|name| user.admits(name)));
+            server.retain(&client, &mut all, |lock, server| {
+                lock.server.as_ref().is_none_or(|name| *name == server.name)
+            })?;
+            list(&all, output)?;
+        }
         LockSubcommand::Set { id, duration, node } => {
             let end = LockEnd { duration };
             let lock = node.client()?.send(Method::PATCH, &["locks", &id], &end)?;

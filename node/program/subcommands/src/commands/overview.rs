@@ -9,10 +9,15 @@ use clap::Command;
 const WHICH_COMMAND: &str = "Several commands copy, verify or restore the audit log. To choose \
     one, see \"Which command to use\" in the manual, in docs/reference/audit-commands.md.";
 
+const MORE_HELP: &str = "Run `tollbook COMMAND --help` for its options and examples. Commands find \
+    a node through --dir, or --addr and --token-file.";
+
 /// How the help of one command lists its subcommands.
 struct Overview {
     /// Each heading, with the names of its commands.
     groups: &'static [(&'static str, &'static str)],
+    /// Whether each command has a line with its description, or each group one line of names.
+    describes_commands: bool,
     /// The commands that are left out, because another one does their job.
     #[cfg(test)]
     covered: &'static str,
@@ -20,21 +25,18 @@ struct Overview {
 
 const TOP_LEVEL: Overview = Overview {
     groups: &[
-        (
-            "Daily work",
-            "status doctor console login server policy grant approval lock audit plan apply",
-        ),
-        ("Try Tollbook", "demo dev"),
-        ("Run a node", "init join serve config"),
-        ("Configure a gateway", "credential guardrail check set issuer destination export"),
-        ("Connect clients", "client connect hook"),
+        ("Try a server", "dev call demo"),
+        ("Daily work", "status doctor console login logout approval lock audit"),
+        ("Configure", "server policy grant credential guardrail set check"),
+        ("Configure in git", "plan apply export"),
+        ("Connect", "client connect hook issuer destination"),
         ("Manage users", "user team role sso scim two-person access"),
-        (
-            "Maintain a cluster",
-            "cluster backup archive recover seal signing-key log-key admin-token",
-        ),
-        ("Utilities", "logout load completion man"),
+        ("Run nodes", "init join serve config cluster"),
+        ("Recover", "backup archive recover"),
+        ("Rotate keys", "seal signing-key log-key admin-token"),
+        ("Utilities", "load completion man"),
     ],
+    describes_commands: false,
     // By `--version`.
     #[cfg(test)]
     covered: "version",
@@ -49,6 +51,7 @@ const AUDIT: Overview = Overview {
         ("Use a witness", "witness attach"),
         ("Retain and delete data", "capture retention hold prune erase"),
     ],
+    describes_commands: true,
     // `export` writes the report, and `tollbook-verify` has all five under the same names.
     #[cfg(test)]
     covered: "report prove consistency check-proof check-disclosure",
@@ -70,18 +73,20 @@ impl Overview {
             "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n\
              Commands:\n{list}\nOptions:\n{{options}}{{after-help}}"
         );
-        // A reader looks for the commands first, so the description's details follow them.
-        let description = command.get_long_about().map(ToString::to_string).unwrap_or_default();
-        let closing = match description.split_once("\n\n") {
-            Some((_, details)) => format!("{WHICH_COMMAND}\n\n{details}"),
-            None => WHICH_COMMAND.to_owned(),
-        };
-        let command = command.long_about(None).after_help(WHICH_COMMAND).after_long_help(closing);
+        let closing = if self.describes_commands { WHICH_COMMAND } else { MORE_HELP };
+        let command = command.long_about(None).after_help(closing);
         command.help_template(template)
     }
 
     /// Every line is indented, so that a script that reads the `Commands:` section gets all groups.
     fn list(&self, parent: &Command) -> String {
+        if !self.describes_commands {
+            let width = self.groups.iter().map(|(heading, _)| heading.len()).max().unwrap_or(0);
+            let line = |(heading, names): &(&str, &str)| {
+                format!("  {heading:width$}  {}\n", names.replace(' ', ", "))
+            };
+            return self.groups.iter().map(line).collect();
+        }
         let names = || self.groups.iter().flat_map(|(_, names)| names.split(' '));
         let width = names().map(str::len).max().unwrap_or(0);
         let mut lines = Vec::new();
@@ -120,7 +125,11 @@ mod tests {
             let (list, _) = list.split_once("\nOptions:\n").unwrap();
             let mut named: Vec<&str> = list
                 .lines()
-                .filter_map(|line| line.split_whitespace().next())
+                .filter_map(|line| match overview.describes_commands {
+                    true => line.split_whitespace().next(),
+                    false => line.rsplit("  ").next(),
+                })
+                .flat_map(|names| names.split(", "))
                 .filter(|word| word.starts_with(char::is_lowercase))
                 .collect();
             let groups = overview.groups.iter();
@@ -137,8 +146,14 @@ mod tests {
     }
 
     #[test]
+    fn the_top_level_help_fits_one_screen() {
+        let help = help("");
+        assert!(help.lines().count() <= 24, "{help}");
+    }
+
+    #[test]
     fn the_help_of_overlapping_commands_points_to_a_table_of_the_manual() {
-        for command in ["", "audit", "archive", "backup"] {
+        for command in ["audit", "archive", "backup"] {
             assert!(help(command).contains("docs/reference/audit-commands.md"), "{command}");
         }
         let path =

@@ -25,7 +25,7 @@ mod facts;
 mod fmt;
 mod generated;
 mod learn;
-mod recommend;
+pub(super) mod recommend;
 mod replay;
 mod schema;
 mod shadow;

@@ -8,6 +8,7 @@ use tollbook_audit::hex;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::FurtherRole;
 
+use super::list_filter::{ServerFilter, UserFilter};
 use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, note, out};
 
@@ -55,6 +56,10 @@ pub(super) enum RoleCommand {
     #[command(after_help = "Example:\n  tollbook role list")]
     #[command(alias = "ls")]
     List {
+        #[command(flatten)]
+        server: ServerFilter,
+        #[command(flatten)]
+        user: UserFilter,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -128,8 +133,14 @@ pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure>
             out::object(output, &changed, &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))))?;
         }
         RoleCommand::Token => own_token(output)?,
-        RoleCommand::List { node } => {
-            let all: Vec<RoleHolder> = node.client()?.list("admins", &[])?;
+        RoleCommand::List { server, user, node } => {
+            let client = node.client()?;
+            let mut all: Vec<RoleHolder> = client.list("admins", &[])?;
+            user.retain(&mut all, |holder| Some(&holder.user));
+            server.retain(&client, &mut all, |holder, server| {
+                holder.servers.is_empty() || holder.servers.contains(&server.name)
+            })?;
+            user.note_if_empty(&all);
             out::list(output, &all, &HEADS, cells)?;
         }
         RoleCommand::Rotate { user, expires, token_hash, node } => {

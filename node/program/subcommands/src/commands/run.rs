@@ -1,4 +1,4 @@
-//! `tollbook serve`, `dev` and `demo`: the commands that run a node.
+//! `tollbook serve` and `demo`, and the errors of starting a node.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -13,7 +13,6 @@ use tollbook_storage::EngineError;
 
 use super::{Exit, Failure, out};
 use crate::demo::{self, DemoError};
-use crate::dev::{self, DevError};
 use crate::dev_gateway::DevGatewayError;
 use crate::serve::{self, ServeError};
 
@@ -47,24 +46,6 @@ pub(super) struct ServeArgs {
     /// comparison
     #[arg(long, value_name = "FILE")]
     frames_to: Option<PathBuf>,
-}
-
-/// Run a development gateway with a sample server, policy and grant
-///
-/// Prints the configuration to paste into an MCP client. Not for production.
-#[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  tollbook dev\n  tollbook dev --dir ./sandbox --port 7300")]
-pub(super) struct Dev {
-    /// Data directory, to reuse the same ports and token at the next start [default: a temporary
-    /// directory]
-    #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// Port for MCP clients; 0 picks a free port
-    #[arg(long, value_name = "PORT", default_value_t = 0)]
-    port: u16,
-    /// Add four servers and twenty users who keep making calls, to explore the console
-    #[arg(long)]
-    sample_data: bool,
 }
 
 /// Watch a scripted demo of policy decisions and audit log verification
@@ -104,16 +85,6 @@ pub(super) fn serve(serve: ServeArgs) -> Result<Exit, Failure> {
     }
 }
 
-pub(super) fn dev(dev: Dev) -> Result<Exit, Failure> {
-    let mut printed = Ok(());
-    let mut show = |text: &str| printed = out::text(text);
-    match runtime()?.block_on(dev::run(dev.dir, dev.port, dev.sample_data, &mut show)) {
-        Ok(()) => printed.map(|()| Exit::Done),
-        Err(DevError::Trial(error)) => Err(of_trial(error)),
-        Err(error) => Err(failure("TB-DEV", Exit::Failed, error)),
-    }
-}
-
 pub(super) fn demo(demo: &Demo) -> Result<Exit, Failure> {
     let mut printed = Ok(());
     let mut show = |text: &str| {
@@ -129,7 +100,7 @@ pub(super) fn demo(demo: &Demo) -> Result<Exit, Failure> {
     }
 }
 
-fn of_trial(error: DevGatewayError) -> Failure {
+pub(super) fn of_trial(error: DevGatewayError) -> Failure {
     match error {
         DevGatewayError::Dir(error) => Failure::Dir(error),
         DevGatewayError::Node(error) => of_node(error),

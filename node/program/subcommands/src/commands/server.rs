@@ -5,7 +5,7 @@ use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
-use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioSandbox};
+use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew};
 use tollbook_authoring::library::LibraryEntry;
 
 use self::options::ServerOptionArgs;
@@ -19,7 +19,7 @@ mod inventory;
 mod oauth;
 pub(super) mod options;
 mod processes;
-mod sandbox;
+pub(super) mod sandbox;
 mod set;
 mod tools;
 mod versions;
@@ -116,7 +116,7 @@ pub(super) struct Add {
     #[arg(
         long,
         value_name = "URL",
-        required_unless_present_any = ["stdio", "hooks"],
+        required_unless_present_any = ["stdio", "hooks", "command"],
         conflicts_with = "stdio"
     )]
     url: Option<String>,
@@ -153,9 +153,10 @@ pub(super) struct Add {
     /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
     stdio: bool,
-    /// Environment variable for the stdio server, with a reference to its value; repeatable
-    #[arg(long = "env", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
-    #[arg(requires = "stdio")]
+    /// Environment variable for the stdio server: a plain value, or a reference to a secret;
+    /// repeatable
+    #[arg(long = "env", value_name = "NAME: text:VALUE|stored:NAME|file:PATH|env:VAR")]
+    #[arg(requires = "stdio", value_parser = variable)]
     environment: Vec<HeaderReference>,
     /// Additional directory that the stdio server may write to; repeatable
     #[arg(long = "write", value_name = "DIR", requires = "stdio")]
@@ -173,6 +174,9 @@ pub(super) struct Add {
 
 #[derive(Args, Debug)]
 pub(super) struct ServerListArgs {
+    /// List only the servers with this status, as this node sees it
+    #[arg(long, value_parser = ["working", "failing"])]
+    status: Option<String>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -226,9 +230,12 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
         ServerCommand::Set(set) => set::run(set, output)?,
         ServerCommand::Versions(args) => versions::run(args, output)?,
         ServerCommand::Connections(args) => connections::run(args, output)?,
-        ServerCommand::List(ServerListArgs { node }) => {
+        ServerCommand::List(ServerListArgs { status, node }) => {
             let client = node.client()?;
-            let servers: Vec<api::Server> = client.get(&["servers"])?;
+            let mut servers: Vec<api::Server> = client.get(&["servers"])?;
+            if let Some(status) = status {
+                servers.retain(|server| server.failure.is_some() == (status == "failing"));
+            }
             let versions = CurrentVersions::fetch(&client, output)?;
             out::list(output, &servers, &["name", "id", "url", "endpoint", "version"], |server| {
                 vec![
@@ -275,7 +282,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         name: add.name,
         url: add.url,
         stdio,
-        sandbox: add.sandbox.request(hosts, &[], &StdioSandbox::default()),
+        sandbox: add.sandbox.of_new_server(hosts),
         state: add.state.request(&[], api::StdioState::Unknown),
         hooks: add.hooks,
         headers: add.headers,
@@ -387,12 +394,20 @@ fn removed(server: &api::Server, output: Output) -> Result<(), Failure> {
 }
 
 /// Splits `Name: reference`. The node validates both parts, since it is the one that uses them.
-fn header(text: &str) -> Result<HeaderReference, &'static str> {
+pub(super) fn header(text: &str) -> Result<HeaderReference, &'static str> {
     let (name, from) = text.split_once(':').ok_or(
         "expected `Name: stored:NAME`, `Name: file:PATH` or `Name: env:VAR`; never put the secret \
          itself on the command line",
     )?;
     Ok(HeaderReference { name: name.trim().to_owned(), from: from.trim().to_owned() })
+}
+
+pub(super) fn variable(text: &str) -> Result<HeaderReference, &'static str> {
+    let has_colon_first = text.matches(['=', ':']).next() == Some(":");
+    header(text).ok().filter(|_| has_colon_first).ok_or(
+        "expected `NAME: text:VALUE` for a plain value, or for a secret `NAME: stored:NAME`, \
+         `NAME: file:PATH` or `NAME: env:VAR`",
+    )
 }
 
 /// How messages travel to a server behind an URL.

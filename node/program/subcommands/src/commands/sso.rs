@@ -13,6 +13,7 @@ use tollbook_identity::oauth::rules::{Rules, team_grants};
 use tollbook_state::limits::OAUTH_TEXT_BYTES;
 use tollbook_upstream::text_files;
 
+use super::list_filter::ServerFilter;
 use super::run::failure;
 use super::{Exit, Failure, NodeArgs, Output, out};
 
@@ -49,6 +50,8 @@ pub(super) enum SsoCommand {
     #[command(after_help = "Example:\n  tollbook sso list --user anna@example.com")]
     #[command(alias = "ls")]
     List {
+        #[command(flatten)]
+        server: ServerFilter,
         /// List only this user's sign-ins
         #[arg(long = "user", alias = "owner", value_name = "USER")]
         owner: Option<String>,
@@ -101,12 +104,17 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
         SsoCommand::Test { file, owner, groups } => {
             return test(&read(&file)?, &owner, &groups, output);
         }
-        SsoCommand::List { owner, node } => {
+        SsoCommand::List { server, owner, node } => {
+            let client = node.client()?;
             let filter = owner.as_deref().map(|owner| ("owner", owner));
-            let all: Vec<SignIn> = node.client()?.list("sign-ins", filter.as_slice())?;
+            let mut all: Vec<SignIn> = client.list("sign-ins", filter.as_slice())?;
             if let Some(owner) = owner.filter(|_| all.is_empty()) {
                 out::note(&format!("`{owner}` has no active sign-in"));
             }
+            // A sign-in at the URL for all servers names none of them.
+            server.retain(&client, &mut all, |one, server| {
+                one.server == "*" || one.server == server.name
+            })?;
             let heads = ["id", "owner", "server", "client", "refreshed"];
             out::list(output, &all, &heads, |one| {
                 [&one.id, &one.owner, &one.server, &one.client, &one.refreshed]

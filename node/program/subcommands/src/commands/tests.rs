@@ -108,3 +108,50 @@ fn a_renamed_flag_keeps_its_former_name() {
         }
     }
 }
+
+#[test]
+fn a_server_a_user_and_a_confirmation_have_the_same_flag_everywhere() {
+    for (command, flag, value, _) in flags() {
+        let wanted = match (value.trim_end_matches(",…"), flag.as_str()) {
+            // These are not the subject of the command.
+            (_, "actor" | "managed-server") => continue,
+            ("SERVER", _) => "server",
+            ("USER", _) => "user",
+            ("", "apply" | "confirm" | "sure" | "assume-yes") => "yes",
+            _ => continue,
+        };
+        assert_eq!(flag, wanted, "{command}");
+    }
+}
+
+#[test]
+fn every_list_has_the_filters_that_its_rows_allow() {
+    let filters = [
+        ("approval", "server user status"),
+        ("audit hold", ""),
+        ("check", ""),
+        ("credential", "user"),
+        ("destination", ""),
+        ("grant", "server user status"),
+        ("guardrail", "server"),
+        ("issuer", ""),
+        ("lock", "server user"),
+        ("policy", ""),
+        ("role", "server user"),
+        ("server", "status"),
+        ("set", "user"),
+        ("signing-key", ""),
+        ("sso", "server user"),
+        ("team", ""),
+        ("user", ""),
+    ];
+    for (name, command) in leaves("tollbook", &Cli::command()) {
+        let Some(noun) = name.strip_prefix("tollbook ").unwrap().strip_suffix(" list") else {
+            continue;
+        };
+        let has = |flag: &&str| command.get_arguments().any(|arg| arg.get_long() == Some(flag));
+        let found = Vec::from_iter(["server", "user", "status"].into_iter().filter(has)).join(" ");
+        let wanted = filters.iter().find(|(of, _)| *of == noun).map(|(_, flags)| *flags);
+        assert_eq!(Some(&*found), wanted, "{name}");
+    }
+}

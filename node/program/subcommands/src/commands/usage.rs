@@ -1,19 +1,37 @@
 //! Reports command-line errors, and replaces clap's suggestion where the most similar word would
 //! mislead.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
 
 use tollbook_terminal::out::usage;
 
-use super::Failure;
+use super::failure::print_json;
+use super::{Exit, Failure};
 
 const LOGIN_TIP: &str = "use `tollbook login` or `tollbook logout`";
 
-pub(super) fn report(mut error: clap::Error) -> ExitCode {
+/// Reads `--output` by itself, because a command line with an error has no parsed form.
+pub(super) fn wants_json(arguments: &[OsString]) -> bool {
+    let words = arguments.iter().filter_map(|word| word.to_str()).take_while(|word| *word != "--");
+    let words = Vec::from_iter(words.flat_map(|word| word.splitn(2, '=')));
+    words.windows(2).any(|pair| matches!(pair, ["--output", "json" | "jsonl"]))
+}
+
+pub(super) fn report(mut error: clap::Error, wants_json: bool) -> ExitCode {
     correct_tip(&mut error);
-    usage(&error).map_or_else(|failure| Failure::from(failure).report(), ExitCode::from)
+    let exit = match usage(&error) {
+        Ok(exit) => exit,
+        Err(failure) => return Failure::from(failure).report(wants_json),
+    };
+    if wants_json && exit == Exit::Usage {
+        let text = error.render().to_string();
+        let summary = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
+        print_json("TB-USAGE", exit, summary, &[]);
+    }
+    exit.into()
 }
 
 fn correct_tip(error: &mut clap::Error) {

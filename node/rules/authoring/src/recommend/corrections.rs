@@ -1,6 +1,6 @@
 //! Classifies a server's tools by the library or by rules, and corrects that with the facts.
 
-use crate::classify::ToolClass::{Money, Send};
+use crate::classify::ToolClass::{self, Money, Send};
 use crate::classify::{Destinations, ToolSubjects, classify};
 use crate::facts::{InvalidFacts, OperatorFacts};
 use crate::library::{KnownTool, LibraryEntry};

@@ -127,6 +127,12 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
         found.recommendation.wait_for_approvals().map_err(unwritable)?;
     }
     print(&found.recommendation, &found, output)?;
+    explain(&found);
+    Ok(Exit::Done)
+}
+
+/// Prints what an operator should know before relying on the policy.
+pub(in crate::commands) fn explain(found: &ServerRecommendation) {
     found.recommendation.library.iter().for_each(explain_match);
     found.recommendation.trade_offs.iter().for_each(|text| note(&spelled_out(text)));
     found.recommendation.warnings.iter().for_each(|text| warn(&spelled_out(text)));
@@ -145,7 +151,6 @@ pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure>
             names(&found.quarantined)
         ));
     }
-    Ok(Exit::Done)
 }
 
 /// A misspelt name would leave its tool with the guess that the flag was meant to correct.
@@ -171,6 +176,16 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         note("Review the policy, then run `tollbook policy apply`.");
         return Ok(());
     }
+    summarise(found);
+    note(
+        "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy \
+         apply`.",
+    );
+    Ok(())
+}
+
+/// Prints how each tool is treated, on stderr.
+pub(in crate::commands) fn summarise(found: &Recommendation) {
     let rows = found.tools.iter().map(|one| {
         let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
         let owner = if one.owner_confirms { "owner's " } else { "" };
@@ -190,11 +205,6 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
         ]
     });
     out::summary(&["tool", "classes", "calls", "limit", "results", "roles", "why"], rows);
-    note(
-        "\nSecrets are redacted from all results. Review the policy, then run `tollbook policy \
-         apply`.",
-    );
-    Ok(())
 }
 
 fn names(all: &[String]) -> String {

@@ -7,7 +7,7 @@ use tollbook_api::{Server, StdioSandbox};
 use super::options::ServerListSetting;
 
 #[derive(Args, Debug)]
-pub(super) struct StdioSandboxArgs {
+pub(in crate::commands) struct StdioSandboxArgs {
     /// Network in which a stdio server's hosts may have a private or loopback address; repeatable
     #[arg(long = "private-network", value_name = "CIDR", conflicts_with = "url")]
     private_networks: Vec<String>,
@@ -21,6 +21,11 @@ pub(super) struct StdioSandboxArgs {
 }
 
 impl StdioSandboxArgs {
+    /// The options of a server that has no others yet.
+    pub(in crate::commands) fn of_new_server(self, hosts: Vec<String>) -> Option<StdioSandbox> {
+        self.request(hosts, &[], &StdioSandbox::default())
+    }
+
     /// The options after these flags and the values of `--network`. `None` if they stay the same,
     /// so that a node of an earlier release accepts the request. The node checks the combination.
     pub(super) fn request(

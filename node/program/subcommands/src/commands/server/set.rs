@@ -51,7 +51,8 @@ struct ServerChanges {
     #[arg(long, requires = "command")]
     stdio: bool,
     /// Environment variable for the stdio server, with a reference to its value; repeatable
-    #[arg(long = "env", value_name = "NAME: stored:NAME|file:PATH|env:VAR", value_parser = header)]
+    #[arg(long = "env", value_name = "NAME: text:VALUE|stored:NAME|file:PATH|env:VAR")]
+    #[arg(value_parser = super::variable)]
     environment: Vec<HeaderReference>,
     /// Additional directory that the stdio server may write to; repeatable
     #[arg(long = "write", value_name = "DIR")]

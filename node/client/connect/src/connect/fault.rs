@@ -1,0 +1,48 @@
+//! The failures of the bridge itself, and how it tells its client about them.
+
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use tollbook_upstream::{NotSent, ResponseReadError};
+
+use super::sign_in::SignInError;
+
+/// Why the server's response to a message could not be obtained.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RelayFault {
+    #[error("the response was interrupted; the call may have run")]
+    Broken(#[from] ResponseReadError),
+    #[error("sign-in failed: {0}")]
+    SignIn(#[from] SignInError),
+    #[error("the gateway rejected the token; {0}")]
+    Token(String),
+    #[error("cannot connect to the endpoint; the request was not sent")]
+    Unsent(#[from] NotSent),
+    #[error("the server responded with status {0} and no message")]
+    Wordless(StatusCode),
+}
+
+/// The `data` of the bridge's own JSON-RPC errors, which all have the same code.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(tag = "bridge", rename_all = "snake_case")]
+pub enum BridgeCause {
+    /// The call may have run.
+    Interrupted,
+    NotSent,
+    Unauthenticated,
+    /// A response without a JSON-RPC message.
+    Status {
+        status: u16,
+    },
+}
+
+impl RelayFault {
+    pub(super) const fn cause(&self) -> BridgeCause {
+        match self {
+            Self::Broken(_) => BridgeCause::Interrupted,
+            Self::SignIn(_) | Self::Token(_) => BridgeCause::Unauthenticated,
+            Self::Unsent(_) => BridgeCause::NotSent,
+            Self::Wordless(status) => BridgeCause::Status { status: status.as_u16() },
+        }
+    }
+}

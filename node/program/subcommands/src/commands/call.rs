@@ -1,0 +1,167 @@
+//! `tollbook call`: lists tools or calls one, through the gateway, like any client.
+
+mod arguments;
+mod response;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::Value;
+
+use tollbook_base::text::shown;
+use tollbook_connect::connect::sign_in::GatewayAccess;
+use tollbook_connect::mcp_client::BridgedClient;
+use tollbook_control::dir::Dir;
+use tollbook_control::version::VERSION;
+use tollbook_desktop::connect::{GatewayTlsArgs, access};
+use tollbook_desktop::failure::DesktopFailure;
+use tollbook_verify::failure::CommandFailure;
+
+use self::arguments::GivenArguments;
+use super::run::runtime;
+use super::{Exit, Failure, Output, out};
+use crate::client::{ClientError, SavedLogins};
+use crate::dev_home::LastStart;
+
+const DESCRIPTION_CHARS: usize = 60;
+
+/// List a grant's tools, or call one through the gateway
+///
+/// Without options, it uses the running `tollbook dev`. Exits with 0 if the call succeeded, 1 if
+/// the tool reported an error, 3 if it was denied, 4 if it may have run, and 75 if it needs
+/// approval or can be tried again.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  \
+    tollbook call\n  \
+    tollbook call create_refund charge_id=ch_105 amount=50\n  \
+    tollbook call get_me --gateway https://mcp.example.com --server github --token-file my.token")]
+pub(super) struct ToolCallArgs {
+    /// Tool to call [default: list the tools]
+    tool: Option<String>,
+    /// Arguments. A value is JSON if it parses, unless the tool's schema wants a string
+    #[arg(value_name = "NAME=VALUE")]
+    values: Vec<String>,
+    /// All arguments as one JSON object, or `-` for stdin
+    #[arg(long, value_name = "JSON|-", requires = "tool", conflicts_with = "values")]
+    arguments: Option<String>,
+    /// Server to call [default: all servers of the grant, with tools named `SERVER_tool`]
+    #[arg(long, value_name = "SERVER")]
+    server: Option<String>,
+    /// URL of the gateway, or a grant's endpoint
+    #[arg(long, value_name = "URL")]
+    gateway: Option<String>,
+    /// Data directory of a node on this machine, for its address [env: `TOLLBOOK_DIR`]
+    #[arg(long, value_name = "DIR", conflicts_with = "gateway")]
+    dir: Option<PathBuf>,
+    /// File with the grant's token, or a trusted issuer's JWT [default: that of `tollbook dev`]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Use single sign-on in a browser instead of a token
+    #[arg(long, conflicts_with = "token_file", requires = "gateway")]
+    sign_in: bool,
+    #[command(flatten)]
+    tls: GatewayTlsArgs,
+}
+
+impl ToolCallArgs {
+    /// The endpoint's URL, and the token unless the user signs in.
+    fn endpoint(&self) -> Result<(String, Option<GatewayAccess>), Failure> {
+        let token = self.token_file.as_deref().map(GatewayAccess::from_file).transpose();
+        let mut token = token.map_err(DesktopFailure::from)?;
+        let mut server = self.server.clone();
+        let base = if let Some(url) = &self.gateway {
+            url.clone()
+        } else {
+            let dir = self.local_dir()?;
+            let run = dir.run()?.filter(|run| run.is_alive());
+            let not_running = || ClientError::NotRunning { dir: dir.root().display().to_string() };
+            let run = run.ok_or_else(not_running)?;
+            if let Some(dev) = LastStart::read(dir.root()).filter(|_| token.is_none()) {
+                token = tollbook_connect::token_file::parse(&dev.token)
+                    .ok()
+                    .map(|token| GatewayAccess::from_token(&token));
+                server = server.or(Some(dev.server));
+            }
+            run.data
+        };
+        if token.is_none() && !self.sign_in {
+            let text = "a call needs a grant's token; pass `--token-file`, or `--sign-in` for SSO";
+            return Err(CommandFailure::usage(text).into());
+        }
+        Ok((endpoint_url(&base, server.as_deref())?, token))
+    }
+
+    fn local_dir(&self) -> Result<Dir, Failure> {
+        let named = std::env::var_os("TOLLBOOK_DIR").filter(|dir| !dir.is_empty());
+        let dev = || SavedLogins::find(|name| std::env::var_os(name))?.latest_dev();
+        let dir = self.dir.clone().or_else(|| named.map(PathBuf::from)).or_else(dev);
+        let text = "no gateway is selected; start `tollbook dev`, or pass `--gateway` or `--dir`";
+        let unselected = || CommandFailure::new("TB-CLIENT-NO-NODE", Exit::Usage, text);
+        Ok(Dir::at(dir.ok_or_else(unselected)?))
+    }
+}
+
+/// `base` may already be the endpoint of all servers, or of one.
+fn endpoint_url(base: &str, server: Option<&str>) -> Result<String, Failure> {
+    let root = base.trim_end_matches('/');
+    let has_server = url::Url::parse(root).is_ok_and(|url| url.path().contains("/mcp/"));
+    let root = root.strip_suffix("/mcp").unwrap_or(root);
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    match server {
+        None if has_server => Ok(base.to_owned()),
+        None => Ok(format!("{root}/mcp/")),
+        Some(server) if is_name(server) && !has_server => Ok(format!("{root}/mcp/{server}/")),
+        Some(server) => Err(Failure::Argument {
+            name: "--server",
+            found: server.to_owned(),
+            wanted: "a server's name, with a URL that names no server yet",
+        }),
+    }
+}
+
+pub(super) fn run(asked: &ToolCallArgs, output: Output) -> Result<Exit, Failure> {
+    let given = GivenArguments::read(&asked.values, asked.arguments.as_deref())?;
+    let (url, token) = asked.endpoint()?;
+    let target = asked.tls.target(&url)?;
+    runtime()?.block_on(async {
+        let access = access(&target, token).await?;
+        let mut client = BridgedClient::start(target, access);
+        let done = list_or_call(&mut client, asked.tool.as_deref(), given, output).await;
+        client.close().await;
+        done
+    })
+}
+
+async fn list_or_call(
+    client: &mut BridgedClient,
+    name: Option<&str>,
+    given: GivenArguments,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let tools = client.open(VERSION).await.map_err(|error| response::before_call(&error))?;
+    let Some(name) = name else {
+        out::list(output, &tools, &["tool", "arguments", "description"], row)?;
+        return Ok(Exit::Done);
+    };
+    // A tool that is not listed is called anyway, so that the policy gives its own answer.
+    let tool = tools.iter().find(|tool| text(tool, "name") == name);
+    let result = client.call(name, &given.into_json(tool)?).await;
+    let names = Vec::from_iter(tools.iter().map(|tool| text(tool, "name")));
+    response::report(result, name, &names, output)
+}
+
+fn text<'t>(tool: &'t Value, field: &str) -> &'t str {
+    tool.get(field).and_then(Value::as_str).unwrap_or_default()
+}
+
+fn row(tool: &Value) -> Vec<String> {
+    let required = tool.pointer("/inputSchema/required").and_then(Value::as_array);
+    let is_required = |name: &String| required.is_some_and(|all| all.iter().any(|it| it == name));
+    let properties = tool.pointer("/inputSchema/properties").and_then(Value::as_object);
+    let (needed, optional): (Vec<_>, Vec<_>) =
+        properties.into_iter().flat_map(|all| all.keys()).partition(|name| is_required(name));
+    let optional = optional.into_iter().map(|name| format!("[{name}]"));
+    let arguments = Vec::from_iter(needed.into_iter().cloned().chain(optional)).join(" ");
+    let description = text(tool, "description").trim().lines().next().unwrap_or_default();
+    vec![text(tool, "name").to_owned(), arguments, shown(description, DESCRIPTION_CHARS)]
+}

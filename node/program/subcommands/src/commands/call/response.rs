@@ -1,0 +1,151 @@
+//! Shows the response to `tollbook call`, and chooses the exit code.
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use tollbook_base::suggest::nearest;
+use tollbook_connect::connect::BridgeCause;
+use tollbook_connect::mcp_client::RequestRejection;
+use tollbook_mcp::reply;
+use tollbook_verify::failure::CommandFailure;
+
+use crate::commands::{Exit, Failure, Output, out};
+
+const INVALID_PARAMS: i32 = -32_602;
+
+/// How a call ended without success.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CallEnd {
+    Failed,
+    Denied,
+    MayHaveRun,
+    Unauthenticated,
+    NotFound,
+    Pending,
+    NotSent,
+}
+
+impl CallEnd {
+    fn failure(self, message: String) -> Failure {
+        let (code, exit) = match self {
+            Self::Failed => ("TB-CALL-FAILED", Exit::Failed),
+            Self::Denied => ("TB-CALL-DENIED", Exit::Negative),
+            Self::MayHaveRun => ("TB-CALL-UNKNOWN", Exit::Inconclusive),
+            Self::Unauthenticated => ("TB-CALL-TOKEN", Exit::NotPermitted),
+            Self::NotFound => ("TB-CALL-NOT-FOUND", Exit::NotFound),
+            Self::Pending => ("TB-CALL-PENDING", Exit::Temporary),
+            Self::NotSent => ("TB-CALL-NOT-SENT", Exit::Temporary),
+        };
+        CommandFailure::new(code, exit, message).into()
+    }
+
+    fn of(rejection: &RequestRejection) -> Self {
+        match (rejection.bridge_cause(), rejection.code) {
+            (Some(BridgeCause::NotSent), _)
+            | (None, reply::UNAVAILABLE | reply::TOO_MANY_REFUSALS) => Self::NotSent,
+            (Some(BridgeCause::Unauthenticated | BridgeCause::Status { status: 403 }), _) => {
+                Self::Unauthenticated
+            }
+            (Some(BridgeCause::Status { status: 404 }), _) => Self::NotFound,
+            (Some(BridgeCause::Status { status: 400..500 }), _) => Self::Failed,
+            // A proxy's error says nothing about the call.
+            (Some(BridgeCause::Interrupted | BridgeCause::Status { .. }), _)
+            | (None, reply::OUTCOME_UNKNOWN | reply::UNANSWERED) => Self::MayHaveRun,
+            (None, reply::UPSTREAM) if rejection.message.contains("may have run") => {
+                Self::MayHaveRun
+            }
+            (None, reply::METHOD_DENIED) => Self::Denied,
+            (None, _) => Self::Failed,
+        }
+    }
+}
+
+/// The handshake or the list of tools has failed, so no call was made.
+pub(super) fn before_call(rejection: &RequestRejection) -> Failure {
+    let why = &rejection.message;
+    match CallEnd::of(rejection) {
+        CallEnd::NotFound => CallEnd::NotFound.failure(
+            "the gateway has no such endpoint for this token; check `--server` and the URL, which \
+             `tollbook grant show` prints"
+                .to_owned(),
+        ),
+        CallEnd::MayHaveRun => CallEnd::NotSent
+            .failure(format!("no call was made, because the handshake failed: {why}")),
+        end @ (CallEnd::Failed
+        | CallEnd::Denied
+        | CallEnd::Unauthenticated
+        | CallEnd::Pending
+        | CallEnd::NotSent) => end.failure(why.clone()),
+    }
+}
+
+pub(super) fn report(
+    response: Result<Box<RawValue>, RequestRejection>,
+    tool: &str,
+    listed: &[&str],
+    output: Output,
+) -> Result<Exit, Failure> {
+    let is_status = |cause| matches!(cause, BridgeCause::Status { .. });
+    let raw = response.map_err(|rejection| {
+        let why = &rejection.message;
+        let end = CallEnd::of(&rejection);
+        if rejection.code == INVALID_PARAMS && !listed.contains(&tool) {
+            CallEnd::NotFound.failure(format!("{why}; {}", other_tools(tool, listed)))
+        } else if end == CallEnd::MayHaveRun && rejection.bridge_cause().is_some_and(is_status) {
+            end.failure(format!("{why}; the call may have run"))
+        } else {
+            end.failure(why.clone())
+        }
+    })?;
+    let result: Value = serde_json::from_str(raw.get()).unwrap_or_default();
+    let mut text = text_of(&result);
+    let is_error = result.get("isError") == Some(&Value::Bool(true));
+    let needs_input = result.get("resultType").is_some_and(|kind| kind == "input_required");
+    let printed = match output {
+        Output::Json | Output::Jsonl => out::json(&raw),
+        Output::Table if is_error || text.is_empty() => Ok(()),
+        Output::Table => out::text(&format!("{}\n", text.trim_end_matches('\n'))),
+    };
+    if needs_input {
+        let text =
+            "the server asks for more input, which `tollbook call` cannot give; use a client";
+        return Err(CallEnd::Failed.failure(text.to_owned()));
+    }
+    if !is_error {
+        return printed.map(|()| Exit::Done);
+    }
+    let end = if text.starts_with("[APPROVAL NEEDED]") {
+        CallEnd::Pending
+    } else if text.starts_with("[POLICY DENIED]") || text.starts_with("[LOCKED]") {
+        CallEnd::Denied
+    } else {
+        CallEnd::Failed
+    };
+    if end != CallEnd::Pending && !listed.contains(&tool) {
+        text = format!("{text}\n`{tool}` is not listed; {}", other_tools(tool, listed));
+    }
+    Err(end.failure(text))
+}
+
+fn other_tools(tool: &str, listed: &[&str]) -> String {
+    let with_prefix = listed.iter().copied().find(|name| name.ends_with(&format!("_{tool}")));
+    match with_prefix.or_else(|| nearest(tool, listed.iter().copied())) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "`tollbook call` without a tool lists them".to_owned(),
+    }
+}
+
+/// The result's texts, and a placeholder for each other part.
+fn text_of(result: &Value) -> String {
+    let parts = result.get("content").and_then(Value::as_array).into_iter().flatten();
+    let shown = |part: &Value| {
+        let text = part.get("text").or_else(|| part.pointer("/resource/text"));
+        let kind = part.get("type").and_then(Value::as_str).unwrap_or("unknown");
+        let other = || format!("[{kind} content; see it with `--output json`]");
+        text.and_then(Value::as_str).map_or_else(other, str::to_owned)
+    };
+    match (Vec::from_iter(parts.map(shown)), result.get("structuredContent")) {
+        (texts, Some(structured)) if texts.is_empty() => format!("{structured:#}"),
+        (texts, _) => texts.join("\n"),
+    }
+}

@@ -1,0 +1,125 @@
+//! Shows each decision of `tollbook dev` as the audit log records it, with the next step.
+
+use std::sync::mpsc;
+use std::thread;
+
+use tollbook_api::Server;
+use tollbook_base::text::shown;
+use tollbook_base::times::time;
+use tollbook_evidence::calls::{CallLine, CallQuery, CallRow};
+use tollbook_evidence::fields::RecordFields;
+use tollbook_state::Micros;
+
+use crate::client::AdminClient;
+use crate::commands::{Failure, out};
+
+const LINE_CHARS: usize = 400;
+const RECORDS_QUEUED: usize = 64;
+/// How runtimes word a file that the sandbox has refused, in lower case.
+const REFUSED_FILE: [&str; 5] =
+    ["eacces", "erofs", "permission denied", "read-only file system", "operation not permitted"];
+
+pub(super) struct DecisionFeed {
+    pub(super) client: AdminClient,
+    pub(super) server: Server,
+    /// As a shell needs it.
+    pub(super) dir: String,
+}
+
+impl DecisionFeed {
+    /// Prints the records from index `from` on, until the node stops. They need a client of their
+    /// own, because a client makes one request at a time.
+    pub(super) fn follow(&self, records: &AdminClient, from: u64) -> Result<(), Failure> {
+        let query = [("from", from.to_string()), ("follow", "true".to_owned())];
+        let (sender, lines) = mpsc::sync_channel(RECORDS_QUEUED);
+        thread::scope(|scope| {
+            let reader = scope.spawn(move || {
+                let queue = |line: &[u8]| sender.send(line.to_vec()).map_err(|_| Failure::Closed);
+                records.lines(&["audit", "records"], &query, queue)
+            });
+            lines.into_iter().try_for_each(|line| self.show(&line))?;
+            reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    fn show(&self, line: &[u8]) -> Result<(), Failure> {
+        let mut copy = Vec::new();
+        let Some(record) = RecordFields::read(line, &mut copy) else {
+            return Ok(());
+        };
+        let Some((word, text, next)) = self.describe(&record) else {
+            return Ok(());
+        };
+        let time = time(Micros(record.t));
+        let time = time.get(11..19).unwrap_or_default();
+        out::line(&shown(&format!("{time}Z  {word:8}  {text}"), LINE_CHARS))?;
+        next.map_or(Ok(()), |next| out::line(&format!("{:21}{next}", "")))
+    }
+
+    /// One word, what it is about, and what the user can do.
+    fn describe(&self, record: &RecordFields<'_>) -> Option<(&str, String, Option<String>)> {
+        let fields = [&record.verdict, &record.status, &record.decision];
+        let result = fields.into_iter().find_map(|field| field.as_deref())?;
+        match (&*record.k, result) {
+            ("intent", "allow") => Some(("allowed", record.tool.as_deref()?.to_owned(), None)),
+            ("intent", _) => {
+                let tool = record.tool.as_deref().or(record.method.as_deref())?;
+                let call = self.call(record.call.as_deref()?, record.index, false);
+                let message = call.and_then(|call| call.message).filter(|it| !it.is_empty());
+                let text = format!("{tool}: {}", message.as_deref().or(record.rule.as_deref())?);
+                let request = record.request.as_deref();
+                let request = request.filter(|_| record.reason.as_deref() == Some("ask"));
+                let next = request.map(|id| {
+                    format!("to allow it once: tollbook approval approve {id} --dir {}", self.dir)
+                });
+                Some((if next.is_some() { "asks" } else { "denied" }, text, next))
+            }
+            ("outcome", "ok") => None,
+            ("outcome", status) => {
+                let call = self.call(record.call.as_deref()?, 0, true)?;
+                let result = call.result.as_ref().map_or("", |result| result.get());
+                let may_have_run = call.execution.as_deref() == Some("may_have_run");
+                let cause = call.cause.as_deref().unwrap_or(status).replace('_', " ");
+                let text = format!("{}: {cause}", call.tool.as_ref()?);
+                let word = if may_have_run { "unknown" } else { "error" };
+                Some((word, text, self.advice(result, status)))
+            }
+            ("connection", "deny") => {
+                let host = format!("{}:{}", record.host.as_deref()?, record.port?);
+                let next = format!("to allow it, start again with `--network {host}`");
+                Some(("blocked", format!("a connection to {host}"), Some(next)))
+            }
+            (_, _) => None,
+        }
+    }
+
+    fn advice(&self, result: &str, status: &str) -> Option<String> {
+        self.server.stdio.as_ref()?;
+        if status == "upstream_down" {
+            let name = &self.server.name;
+            return Some(format!("see `tollbook server show {name} --stderr --dir {}`", self.dir));
+        }
+        let result = result.to_lowercase();
+        let read = if self.server.sandbox.reads.is_some() { " or `--read DIR`" } else { "" };
+        REFUSED_FILE.iter().any(|words| result.contains(words)).then(|| {
+            format!("if the sandbox has refused that file, start again with `--write DIR`{read}")
+        })
+    }
+
+    /// The call with this ID, whose intent is not before the record `from`.
+    fn call(&self, id: &str, from: u64, results: bool) -> Option<Box<CallRow>> {
+        let mut query =
+            CallQuery { results, limit: Some(1), newest_first: results, ..Default::default() };
+        query.filter.call = Some(id.to_owned());
+        query.filter.from_index = Some(from);
+        let mut found = None;
+        let searched = self.client.post_lines(&["audit", "calls"], &query, |line| {
+            if let Ok(CallLine::Call(call)) = serde_json::from_slice(line) {
+                found = Some(call);
+            }
+            Ok::<_, Failure>(())
+        });
+        searched.ok()?;
+        found
+    }
+}

@@ -1,0 +1,151 @@
+//! The server that `tollbook dev` protects, from a command line as its README would give it.
+
+use std::env;
+use std::path::Path;
+
+use clap::{ArgGroup, Args};
+
+use tollbook_api::{HeaderReference, ServerNew, StdioOptions};
+use tollbook_authoring::library::LibraryEntry;
+use tollbook_verify::failure::CommandFailure;
+
+use crate::commands::Failure;
+use crate::commands::server::sandbox::StdioSandboxArgs;
+use crate::commands::server::{header, variable};
+
+/// What a package's installation needs behind a company's proxy or mirror.
+const INSTALLER_VARIABLES: &str = "SSL_CERT_FILE SSL_CERT_DIR NODE_EXTRA_CA_CERTS \
+    REQUESTS_CA_BUNDLE HTTPS_PROXY https_proxy NO_PROXY no_proxy NPM_CONFIG_REGISTRY \
+    npm_config_registry UV_DEFAULT_INDEX UV_INDEX_URL UV_NATIVE_TLS";
+/// Commands whose own name says nothing about the server.
+const LAUNCHERS: [&str; 10] =
+    ["bash", "bunx", "node", "npx", "python", "python3", "run", "sh", "uv", "uvx"];
+const NAME_CHARS: usize = 40;
+
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("own_server").args(["url", "command"])))]
+#[command(mut_group("StdioSandboxArgs", |group| group.requires("command")))]
+pub(super) struct DevServerArgs {
+    /// URL of an HTTP server
+    #[arg(value_name = "URL")]
+    url: Option<String>,
+    /// Name of the server, its policy and its grant [default: from the command or the URL]
+    #[arg(long, value_name = "SERVER", requires = "own_server")]
+    server: Option<String>,
+    /// Deny every tool that changes something
+    #[arg(long, requires = "own_server")]
+    pub(super) read_only: bool,
+    /// Header for the HTTP server, with a reference to its value; repeatable
+    #[arg(long = "header", value_name = "NAME: env:VAR|file:PATH", value_parser = header)]
+    #[arg(requires = "url")]
+    headers: Vec<HeaderReference>,
+    /// Variable for the command: a secret from your environment, or a plain value; repeatable
+    #[arg(long = "env", value_name = "NAME|NAME=VALUE", value_parser = own_variable)]
+    #[arg(requires = "command")]
+    environment: Vec<HeaderReference>,
+    /// Directory that the command may write to, beside its own home; repeatable
+    #[arg(long = "write", value_name = "DIR", requires = "command")]
+    writes: Vec<String>,
+    /// Limit the command to these hosts (`HOST[:PORT]`, `*.DOMAIN`), or to `none`; repeatable
+    #[arg(long = "network", value_name = "HOST|none", requires = "command")]
+    hosts: Vec<String>,
+    #[command(flatten)]
+    sandbox: StdioSandboxArgs,
+    /// Command and arguments of a stdio server; no shell is used
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<String>,
+}
+
+fn own_variable(text: &str) -> Result<HeaderReference, &'static str> {
+    let is_name = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    match text.split_once('=').filter(|(name, _)| is_name(name)) {
+        Some((name, value)) => Ok(plain_variable(name, value)),
+        None if is_name(text) => {
+            Ok(HeaderReference { name: text.to_owned(), from: format!("env:{text}") })
+        }
+        None => variable(text),
+    }
+}
+
+fn plain_variable(name: &str, value: &str) -> HeaderReference {
+    HeaderReference { name: name.to_owned(), from: format!("text:{value}") }
+}
+
+impl DevServerArgs {
+    pub(super) const fn is_given(&self) -> bool {
+        self.url.is_some() || !self.command.is_empty()
+    }
+
+    pub(super) fn into_request(mut self) -> Result<ServerNew, Failure> {
+        let usage = |text: String| Failure::from(CommandFailure::usage(&text));
+        if self.url.as_ref().is_some_and(|url| !url.contains("://")) {
+            let text = "put `--` before a command, or begin a URL with `https://` or `http://`";
+            return Err(usage(text.to_owned()));
+        }
+        for reference in self.environment.iter().chain(&self.headers) {
+            let name = reference.from.strip_prefix("env:");
+            if let Some(name) = name.filter(|name| env::var_os(name).is_none()) {
+                return Err(usage(format!("the variable `{name}` is not set; export it first")));
+            }
+        }
+        let name = self.server.take().unwrap_or_else(|| self.guessed_name());
+        if self.url.is_some() {
+            return Ok(ServerNew {
+                name,
+                url: self.url,
+                headers: self.headers,
+                ..Default::default()
+            });
+        }
+        for name in INSTALLER_VARIABLES.split(' ') {
+            // An address with a password is a secret, which only `--env` passes on.
+            let value =
+                env::var(name).ok().filter(|value| !value.is_empty() && !value.contains('@'));
+            let is_given = self.environment.iter().any(|given| given.name == name);
+            self.environment
+                .extend(value.filter(|_| !is_given).map(|it| plain_variable(name, &it)));
+        }
+        let directory = |path: &String| {
+            let text = || usage(format!("`{path}` does not exist; create it, or correct the path"));
+            absolute(path).ok_or_else(text)
+        };
+        let mut sandbox = self.sandbox.of_new_server(self.hosts);
+        for path in sandbox.iter_mut().filter_map(|it| it.reads.as_mut()).flatten() {
+            *path = directory(path)?;
+        }
+        // The server starts in its own home, where a relative path would name something else.
+        let located = |word: &String| {
+            let is_path = word.contains(['/', '.']) && !word.starts_with('/');
+            is_path.then(|| absolute(word)).flatten().unwrap_or_else(|| word.clone())
+        };
+        let stdio = StdioOptions {
+            command: self.command.iter().map(located).collect(),
+            environment: self.environment,
+            writes: self.writes.iter().map(directory).collect::<Result<_, _>>()?,
+        };
+        let sandbox = Some(sandbox.unwrap_or_default());
+        Ok(ServerNew { name, stdio: Some(stdio), sandbox, ..ServerNew::default() })
+    }
+
+    fn guessed_name(&self) -> String {
+        let host = || Some(url::Url::parse(self.url.as_ref()?).ok()?.domain()?.to_owned());
+        let entry = || Some(LibraryEntry::of_command(&self.command)?.name.clone());
+        let word = || {
+            let words = self.command.iter().filter(|word| !word.starts_with('-'));
+            let mut stems =
+                words.filter_map(|word| word.rsplit('/').next()?.split(['@', '=', '.']).next());
+            stems.find(|stem| !stem.is_empty() && !LAUNCHERS.contains(stem)).map(str::to_owned)
+        };
+        let name = host().or_else(entry).or_else(word).unwrap_or_default();
+        let name = name.chars().filter(|c| c.is_ascii_alphanumeric() || ".-_".contains(*c));
+        let name = String::from_iter(name.take(NAME_CHARS));
+        if name.is_empty() { "server".to_owned() } else { name }
+    }
+}
+
+/// `None` if nothing is there. The last link is kept, as a virtual environment's `python` needs.
+fn absolute(path: &str) -> Option<String> {
+    let path = Path::new(path);
+    let whole = if path.is_dir() { path.canonicalize() } else { std::path::absolute(path) };
+    whole.ok().filter(|whole| whole.exists())?.into_os_string().into_string().ok()
+}
