@@ -1,12 +1,20 @@
 //! One row of a ledger file, in any format.
 
-use crate::amounts::{ExactAmount, is_code};
+use crate::amounts::ExactAmount;
 
 /// Words for a sum, and parts of such words.
 const SUM_WORDS: &str = "alt celkem razem soma somma somme sum suma summa sums toplam yhteensä \
     összesen всего итого";
 const SUM_WORD_PARTS: [&str; 11] =
     ["gesamt", "summe", "totaal", "total", "合計", "合计", "小計", "小计", "总计", "총계", "합계"];
+
+/// Three other letters can be a payee, such as `SAP`, so a sum in a rarer currency stays doubtful.
+const USUAL_CURRENCIES: &str = "AED AUD BGN BRL CAD CHF CLP CNY COP CZK DKK EUR GBP HKD HUF IDR \
+    ILS INR ISK JPY KRW KWD MXN MYR NOK NZD PHP PLN RON RUB SAR SEK SGD THB TRY TWD UAH USD ZAR";
+
+fn is_currency(cell: &str) -> bool {
+    USUAL_CURRENCIES.split_whitespace().any(|code| code == cell || code.to_lowercase() == cell)
+}
 
 /// What all cells of a row have, beside amounts and currencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +40,7 @@ impl OtherCells {
         for cell in cells.filter(|it| it.contains(char::is_alphanumeric) && !is_amount(it)) {
             if content == Self::Nothing && names_sum(cell) {
                 content = Self::SumLabel;
-            } else if !is_code(cell) {
+            } else if !is_currency(cell) {
                 return Self::Details;
             }
         }
@@ -51,6 +59,18 @@ pub(super) enum RowShape {
     RepeatedHeader,
     /// It stands above the header, but is as full as a row below it.
     AboveHeader,
+}
+
+/// Why a row is not matched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RowSkip {
+    Title,
+    RepeatedHeader,
+    Sum,
+    /// It looks like a sum, but no amounts are compared.
+    UnprovenSum,
+    /// It adds up, but could as well be a payment.
+    DoubtfulSum,
 }
 
 /// One row of the file.

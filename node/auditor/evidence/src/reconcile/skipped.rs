@@ -5,19 +5,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::rows::{LedgerRow, LedgerRows};
-use super::sheet_row::{OtherCells, RowShape};
-
-/// Why a row is not matched.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RowSkip {
-    Title,
-    RepeatedHeader,
-    Sum,
-    /// It looks like a sum, but no amounts are compared.
-    UnprovenSum,
-    /// It adds up, but could as well be a payment.
-    DoubtfulSum,
-}
+use super::sheet_row::{OtherCells, RowShape, RowSkip};
 
 /// The sums that a row could be. Each currency has its own, and `None` has those of all rows.
 #[derive(Default)]

@@ -7,8 +7,7 @@ use super::RowMatcher;
 use super::kinds::{DIFFERENCE, NO_CALL, SECOND_ROW, SURPLUS, UNDETERMINED};
 use crate::recheck::population::SKIPPED;
 use crate::reconcile::rows::{LedgerRow, RowState};
-use crate::reconcile::sheet_row::RowShape;
-use crate::reconcile::skipped::RowSkip;
+use crate::reconcile::sheet_row::{RowShape, RowSkip};
 
 const OUTSIDE: &str = "rows outside the period";
 const NEAR_UNREADABLE: &str = "an unreadable call of that time could match it";
