@@ -57,7 +57,7 @@ fn only_an_auditor_learns_values_and_erased_ones_are_reported() {
     let replayed = fixture.json(&format!("policy replay s {file}"));
     assert_eq!((&replayed["denied"]["count"], &replayed["unchanged"]), (&json!(0), &json!(21)));
     fixture.run(&format!("policy apply s {file}"), 0);
-    assert_has(&agent.call("pay", &json!({"amount": 25, "currency": "eur"})), "args.amount-lte");
+    assert_has(&agent.call("pay", &json!({"amount": 25, "currency": "eur"})), "`amount` is unlike");
     let created = fixture.json("grant show s")["created"].as_str().unwrap().to_owned();
     fixture.run(&format!("audit erase --grant s --day {created:.10}"), 0);
     let said = fixture.run(&format!("policy learn {auditor}"), 4);

@@ -74,7 +74,7 @@ fn a_user_without_a_credential_and_a_server_without_grants_are_no_outage() {
     for _ in 0..5 {
         assert_has(&agent.list(), "missing a credential");
     }
-    assert_has(&fixture.run("status", 0), "healthy");
+    assert!(!fixture.run("status", 0).contains("server `s`"));
     let refused = eventually(|| fixture.records("refused").pop());
     assert_eq!(refused["reason"], "no_credential");
 }

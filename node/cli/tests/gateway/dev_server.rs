@@ -68,12 +68,13 @@ fn a_stdio_server_is_protected_in_one_step() {
 }
 
 #[test]
-fn a_restart_keeps_the_token_and_takes_new_flags_but_leaves_stdio_off_for_plain_dev() {
+fn a_restart_keeps_the_token_and_the_limits_and_leaves_stdio_off_for_plain_dev() {
     let desk = Desk::new();
-    let (dev, token) = desk.dev(" --dir gateway -- bash notes.sh ./notes");
+    let (dev, token) = desk.dev(" --dir gateway --read notes -- bash notes.sh ./notes");
     assert!(dev.terminate().success());
     let (dev, same) = desk.dev(" --dir gateway --write notes -- bash notes.sh ./notes");
     assert_eq!(same, token);
+    assert_has(&stdout(&desk.run("server show notes --dir gateway --output json")), r#""reads":["#);
     assert_eq!(code(&desk.run("call create_note")), 0);
     assert!(desk.0.path().join("notes/note").exists());
     assert!(dev.terminate().success());
@@ -86,7 +87,7 @@ fn a_restart_keeps_the_token_and_takes_new_flags_but_leaves_stdio_off_for_plain_
 #[test]
 fn an_http_server_is_protected_and_each_end_of_a_call_has_its_exit_code() {
     let desk = Desk::new();
-    let (_sample, _) = desk.dev(" --dir sample");
+    let (sample, _) = desk.dev(" --dir sample");
     assert_has(&stdout(&desk.run("call create_refund charge_id=ch_105 amount=50")), "succeeded");
     let denied = desk.run("call create_refund charge_id=ch_105 amount=500000 --output json");
     assert_eq!(code(&denied), 3);
@@ -98,8 +99,14 @@ fn an_http_server_is_protected_and_each_end_of_a_call_has_its_exit_code() {
     let shown = stdout(&desk.run("server show sample --dir sample --output json"));
     let url = serde_json::from_str::<Value>(&shown).unwrap()["url"].as_str().unwrap().to_owned();
     let (_dev, _) = desk.dev(&format!(" {url} --server shop --dir gateway --read-only"));
-    assert_eq!(code(&desk.run("call list_charges")), 0);
-    assert_refused(&desk.run("call create_refund amount=1"), 3, "TB-CALL-DENIED");
+    assert_has(&stderr(&desk.run("call list_charges")), "several `tollbook dev` are running");
+    assert_eq!(code(&desk.run("call list_charges --dir gateway")), 0);
+    assert_refused(&desk.run("call create_refund amount=1 --dir gateway"), 3, "TB-CALL-DENIED");
+    assert!(sample.terminate().success());
+    for _ in 0..3 {
+        assert_refused(&desk.run("call list_charges"), 75, "TB-CALL-NOT-SENT");
+    }
+    assert_has(&stdout(&desk.run("status --dir gateway")), "server `shop` is failing");
     assert_eq!(code(&desk.run("grant revoke shop --dir gateway")), 0);
     assert_refused(&desk.run("call list_charges"), 5, "TB-CALL-TOKEN");
 }

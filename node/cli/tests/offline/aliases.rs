@@ -74,8 +74,10 @@ fn help_lists_only_the_new_names() {
     ] {
         let help = stdout(&run(parent));
         let lists = |name| {
-            let mut lines = help.lines();
-            lines.any(|line| line.split_whitespace().next() == Some(name))
+            // The top level has several commands on each line.
+            let mut grouped = help.lines().flat_map(|line| line.rsplit("  ").next());
+            help.lines().any(|line| line.split_whitespace().next() == Some(name))
+                || grouped.any(|names| names.split(", ").any(|it| it == name))
         };
         assert!(lists(new) && !lists(old), "{help}");
     }

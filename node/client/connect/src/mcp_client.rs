@@ -70,7 +70,8 @@ impl BridgedClient {
         Self { requests, messages, bridge, last_id: 0, is_stateless: false }
     }
 
-    /// Opens a session, or goes without one if the server has only MCP 2026-07-28. Returns its tools.
+    /// Opens a session, or goes without one if the server has only MCP 2026-07-28. Returns its
+    /// tools.
     pub async fn open(&mut self, version: &str) -> Result<Vec<Value>, RequestRejection> {
         let client = json!({"name": "tollbook-call", "version": version});
         let hello = format!(

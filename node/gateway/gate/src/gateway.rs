@@ -414,6 +414,11 @@ impl Gateway {
         self.metrics.traces.as_ref()
     }
 
+    /// Why this node's last requests could not connect to a server, if several could not.
+    pub fn unreachable(&self, server: &tollbook_state::Server) -> Option<String> {
+        self.ledger.outages.unreachable(server, self.clock.moment())
+    }
+
     /// The servers that this node cannot call for a reason inside the gateway, by name.
     pub fn outages(&self) -> BTreeMap<String, ServerOutage> {
         let now = self.clock.moment();

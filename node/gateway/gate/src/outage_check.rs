@@ -15,7 +15,7 @@ use crate::answer::refusal::Refusal;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inventory::is_personal;
-use crate::outages::{NO_CREDENTIAL, ServerOutage};
+use crate::outages::{NO_CREDENTIAL, ServerOutage, UNREACHABLE};
 
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// After this timeout, callers continue with the result of the previous check.
@@ -117,6 +117,10 @@ fn outage_of(error: &NotSent) -> Option<ServerOutage> {
 /// Notes a request that could not be sent.
 pub(crate) fn note_unsent(gateway: &Gateway, grant: &Grant, error: &NotSent, has_intent: bool) {
     let Some(outage) = outage_of(error) else {
+        if let NotSent::Connect(cause) = error {
+            let failure = ServerOutage::new(UNREACHABLE, with_causes(cause));
+            gateway.ledger.outages.fail(grant, None, failure, gateway.clock.moment());
+        }
         return;
     };
     if grant.is_own() {

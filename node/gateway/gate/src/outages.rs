@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::State;
 use tollbook_state::command::ServerId;
+use tollbook_state::{Server, State};
 
 use crate::grants::Grant;
 
@@ -17,6 +17,8 @@ const FAILURES_MIN: u32 = 3;
 const FAILURE_AGE_MAX: Duration = Duration::from_mins(10);
 const REPORTED_MAX: usize = 200;
 pub(crate) const NO_CREDENTIAL: &str = "no_credential";
+/// Counted like an outage, but reported apart, because its cause is outside the gateway.
+pub(crate) const UNREACHABLE: &str = "upstream_down";
 
 /// Why a server cannot be called.
 #[derive(Clone, Debug)]
@@ -31,6 +33,10 @@ impl ServerOutage {
     pub(crate) fn new(reason: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { reason, message }
+    }
+
+    fn is_unreachable(&self) -> bool {
+        self.reason == UNREACHABLE
     }
 }
 
@@ -54,6 +60,13 @@ struct ObservedFailures {
     until: Moment,
 }
 
+impl ObservedFailures {
+    fn affect_everyone(&self, server: &Server, now: Moment) -> bool {
+        let is_current = self.revision == server.revision && now < self.until;
+        is_current && self.requests >= FAILURES_MIN && self.only_user.is_none()
+    }
+}
+
 impl Outages {
     /// Notes a failed request. `user` is set if it may have failed for that user alone.
     pub(crate) fn fail(
@@ -64,7 +77,9 @@ impl Outages {
         now: Moment,
     ) {
         let (mut observed, revision) = (self.observed.lock(), grant.server_revision);
-        let before = observed.get(&grant.server).filter(|it| it.revision == revision);
+        let before = observed.get(&grant.server).filter(|it| {
+            it.revision == revision && it.last.is_unreachable() == last.is_unreachable()
+        });
         let failures = ObservedFailures {
             revision,
             requests: before.map_or(1, |it| it.requests.saturating_add(1)),
@@ -98,13 +113,19 @@ impl Outages {
     pub(crate) fn all(&self, state: &State, now: Moment) -> BTreeMap<String, ServerOutage> {
         let (checked, observed) = (self.checked.lock(), self.observed.lock());
         let all = state.servers().filter_map(|server| {
-            let failures = observed.get(&server.id).filter(|it| {
-                let is_current = it.revision == server.revision && now < it.until;
-                is_current && it.requests >= FAILURES_MIN && it.only_user.is_none()
-            });
+            let failures = observed.get(&server.id);
+            let failures =
+                failures.filter(|it| it.affect_everyone(server, now) && !it.last.is_unreachable());
             let outage = checked.get(&server.id).or_else(|| Some(&failures?.last))?;
             Some((server.name.clone(), outage.clone()))
         });
         all.take(REPORTED_MAX).collect()
+    }
+
+    /// Why the last requests could not connect to a server.
+    pub(crate) fn unreachable(&self, server: &Server, now: Moment) -> Option<String> {
+        let observed = self.observed.lock();
+        let failures = observed.get(&server.id).filter(|it| it.affect_everyone(server, now))?;
+        failures.last.is_unreachable().then(|| failures.last.message.clone())
     }
 }

@@ -81,7 +81,6 @@ const READERS: usize = 8;
 #[derive(Clone, Debug)]
 struct AdminContext {
     replica: ScopedReplica,
-    members: Members,
     gateway: Arc<Gateway>,
     identity: Arc<Identity>,
     audit_log: Arc<AuditLog>,
@@ -98,6 +97,12 @@ struct AdminContext {
     console: Arc<ConsoleParts>,
     /// Under `tollbook dev`, administrators also read payloads.
     is_dev: bool,
+}
+
+impl AdminContext {
+    fn members(&self) -> &Members {
+        self.audit_log.cluster.members()
+    }
 }
 
 /// State that only the console's routes need.
@@ -132,7 +137,6 @@ impl AdminService {
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(AdminContext {
             replica: ScopedReplica::new(audit_log.cluster.replica().clone()),
-            members: audit_log.cluster.members().clone(),
             gateway: Arc::clone(&audit_log.gateway),
             identity: Arc::clone(&audit_log.identity),
             audit_log: Arc::clone(audit_log),

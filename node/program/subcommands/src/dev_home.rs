@@ -1,4 +1,4 @@
-//! The directory of `tollbook dev`, and what it remembers for the next start and for `tollbook call`.
+//! The directory of `tollbook dev`, and what it remembers for its next start and for `call`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,11 +34,11 @@ impl LastStart {
         serde_json::from_str(&read_secret(&dir.join(LAST_START)).ok()?).ok()
     }
 
-    /// Stores it, and makes `dir` the default of `tollbook call`.
+    /// Stores it, and lets `tollbook call` find `dir`.
     pub(crate) fn write(&self, dir: &Path) -> Result<(), DirError> {
         let text = serde_json::to_vec(self).unwrap_or_default();
         write_atomically(&dir.join(LAST_START), &text, 0o600)?;
-        // Without a writable home, `tollbook call` needs the `--dir` that the instructions have.
+        // Without a writable home, `tollbook call` needs `--dir`.
         drop(saved().map(|saved| saved.save_dev(dir)));
         Ok(())
     }
@@ -77,7 +77,7 @@ impl DevHome {
 
 impl Drop for DevHome {
     fn drop(&mut self) {
-        drop(saved().map(|saved| saved.forget_dev(&self.path)));
+        drop(saved().map(|saved| saved.forget_dev()));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Each item that `doctor --production` can call met fails when the real thing breaks, and recovers.
+//! Each item that `doctor --production` can call met fails with the real thing, and recovers.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

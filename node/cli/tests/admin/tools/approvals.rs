@@ -58,7 +58,7 @@ fn a_large_call_can_be_approved_and_a_flood_displaces_only_requests_without_vote
     let all = fixture.json("approval list");
     let waiting = all.as_array().unwrap().iter().filter(|it| it["status"] == "waiting");
     let waiting = Vec::from_iter(waiting.map(|it| it["id"].as_str().unwrap()));
-    assert_eq!(waiting.len(), 32);
+    assert_eq!(waiting.len(), 33, "as many as fit into the bytes of one grant");
     assert_eq!([&voted, &oldest, &newest].map(|id| waiting.contains(&&**id)), [true, false, true]);
     let mut displaced = fixture.records("admin").into_iter();
     let first = displaced.find(|record| record["action"] == "approval_displace").unwrap();

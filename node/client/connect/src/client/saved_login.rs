@@ -1,6 +1,7 @@
-//! Stores the tokens of `tollbook login`, the address of the latest one, and the directory of the
-//! latest `tollbook dev`.
+//! Stores the tokens of `tollbook login`, the address of the latest one, and the directory of each
+//! running `tollbook dev`.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, Write as _};
@@ -12,7 +13,8 @@ use url::Url;
 use tollbook_audit::platform::create_private_folder;
 
 const ADDRESS_FILE: &str = "login-address";
-const DEV_FILE: &str = "dev-directory";
+/// Followed by the ID of the process.
+const DEV_FILE_PREFIX: &str = "dev-directory-";
 
 /// The directory `tollbook` in the user's configuration directory.
 #[derive(Debug)]
@@ -30,19 +32,26 @@ impl SavedLogins {
         Some(address.trim().to_owned())
     }
 
-    pub fn latest_dev(&self) -> Option<PathBuf> {
-        Some(fs::read_to_string(self.0.join(DEV_FILE)).ok()?.trim_end_matches('\n').into())
+    /// Also those of processes that were killed.
+    pub fn dev_dirs(&self) -> BTreeSet<PathBuf> {
+        let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let files =
+            files.filter(|it| it.file_name().to_string_lossy().starts_with(DEV_FILE_PREFIX));
+        let texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
+        texts.map(|text| text.trim_end_matches('\n').into()).collect()
     }
 
     pub fn save_dev(&self, dir: &Path) -> io::Result<()> {
         create_private_folder(&self.0)?;
-        self.write(&self.0.join(DEV_FILE), &dir.to_string_lossy())
+        self.write(&self.own_dev_file(), &dir.to_string_lossy())
     }
 
-    /// Does nothing if another `tollbook dev` has started since.
-    pub fn forget_dev(&self, dir: &Path) -> io::Result<()> {
-        let is_latest = self.latest_dev().is_some_and(|latest| latest == dir);
-        if is_latest { fs::remove_file(self.0.join(DEV_FILE)) } else { Ok(()) }
+    pub fn forget_dev(&self) -> io::Result<()> {
+        fs::remove_file(self.own_dev_file())
+    }
+
+    fn own_dev_file(&self) -> PathBuf {
+        self.0.join(format!("{DEV_FILE_PREFIX}{}", std::process::id()))
     }
 
     /// Each scheme, host and port has its own file, so a token is sent only where it came from.

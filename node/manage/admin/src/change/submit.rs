@@ -183,13 +183,13 @@ pub(crate) async fn create_keys(
     needed: KeysNeeded,
 ) -> Result<(), AdminApiError> {
     if needed.payloads {
-        let begun = context.vault.begin_payloads(&context.members, &actor.0).await;
+        let begun = context.vault.begin_payloads(context.members(), &actor.0).await;
         begun.map_err(AdminApiError::Vault)?;
     }
     let is_missing = || context.replica.whole().read(|state| state.vault().is_none());
     if needed.vault
         && is_missing()
-        && let Err(error) = rotate(&context.vault, &context.members, actor.0.clone(), false).await
+        && let Err(error) = rotate(&context.vault, context.members(), actor.0.clone(), false).await
         // Another request may have created them meanwhile.
         && is_missing()
     {

@@ -89,7 +89,7 @@ pub(crate) async fn state(
     respond::catch_up(&context).await?;
     // `backup create` warns about the keys that stay plaintext.
     if let Err(error) =
-        Box::pin(day_key_encryption::seal_all(&context.vault, &context.members)).await
+        Box::pin(day_key_encryption::seal_all(&context.vault, context.members())).await
     {
         tracing::debug!(%error, "the day keys were not sealed before a backup");
     }

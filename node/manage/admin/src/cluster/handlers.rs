@@ -51,7 +51,7 @@ pub(crate) async fn token(
     let result = submit::commit(&context, &admin, title, &Command::JoinTokenPut(put)).await;
     let result = result.map_err(|refusal| refusal.with_secrets(Some(&made.expose()), None))?;
     problem::put(result, made.token.id_text(), |_| AdminApiError::Internal, None)?;
-    let status = context.members.status();
+    let status = context.members().status();
     let me = status.members.get(&status.node);
     let shown = JoinTokenMade {
         id: made.token.id_text().to_owned(),
@@ -95,14 +95,14 @@ async fn change(
     change: fn(NodeId) -> MemberChange,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(context).await?;
-    let (node, member) = find(context.members.status(), name)?;
+    let (node, member) = find(context.members().status(), name)?;
     if matches!(change(node), MemberChange::Remove { .. }) {
         check_not_last_copy(context, node, &member.peer.name).await?;
     }
     submit::action(context, admin, format!("{what} node {node} ({})", member.peer.name)).await?;
     tracing::info!(actor = admin.0, node, what, "a cluster membership change was requested");
-    context.members.change(change(node)).await?;
-    let changed = context.members.status();
+    context.members().change(change(node)).await?;
+    let changed = context.members().status();
     let role = changed.members.get(&node).map(|m| role(&changed, node, m));
     let shown = api::MemberChanged { id: node, name: member.peer.name, role };
     respond::object(StatusCode::OK, &shown, None)
@@ -136,11 +136,11 @@ pub(crate) async fn transfer(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let to = match to {
-        Some(name) => find(context.members.status(), &name)?.0,
+        Some(name) => find(context.members().status(), &name)?.0,
         None => membership::successor(&context.probe).await.ok_or(AdminApiError::NoOtherVoter)?,
     };
     tracing::info!(actor = admin.0, to, "a leadership transfer was requested");
-    let from = context.members.status().leader;
+    let from = context.members().status().leader;
     hand_over(&context, to).await?;
     let transferred = api::Transferred { from, leader: to };
     respond::object(StatusCode::OK, &transferred, None)
@@ -153,10 +153,10 @@ pub(crate) async fn renew_authority(
 ) -> Result<Response, AdminApiError> {
     submit::action(&context, &admin, "rotate the cluster CA".to_owned()).await?;
     tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
-    let fingerprint = ca_rotation::renew(&context.identity, &context.members).await?;
+    let fingerprint = ca_rotation::renew(&context.identity, context.members()).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),
-        nodes: context.members.status().members.len(),
+        nodes: context.members().status().members.len(),
     };
     respond::object(StatusCode::OK, &renewed, None)
 }
@@ -172,12 +172,12 @@ pub(crate) async fn drain(
         "the node is draining and accepts no new calls until it is restarted"
     );
     context.gateway.health.drain();
-    if context.members.status().leads
+    if context.members().status().leads
         && let Some(to) = membership::successor(&context.probe).await
     {
         hand_over(&context, to).await?;
     }
-    let status = context.members.status();
+    let status = context.members().status();
     let drained = api::Drained {
         id: status.node,
         name: context.identity.config.node.name.clone(),
@@ -188,7 +188,7 @@ pub(crate) async fn drain(
 }
 
 async fn hand_over(context: &AdminContext, to: NodeId) -> Result<(), AdminApiError> {
-    if membership::hand_over(&context.members, to).await? {
+    if membership::hand_over(context.members(), to).await? {
         Ok(())
     } else {
         Err(AdminApiError::NotHandedOver { node: to })
@@ -223,7 +223,7 @@ fn role(status: &MemberStatus, id: NodeId, member: &Member) -> ClusterRole {
 pub(crate) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>) -> ClusterStatus {
     // Read after collecting the reports, because the responses update each peer's last contact time
     // and clock offset.
-    let status = context.members.status();
+    let status = context.members().status();
     let leader = status.leader.and_then(|leader| told.get(&leader));
     let last = leader.map(|leader| leader.last_log);
     let last = last.or_else(|| told.values().map(|told| told.last_log).max());

@@ -60,7 +60,7 @@ pub(crate) async fn change(
         "rotate the data key"
     };
     submit::action(&context, &admin, what.to_owned()).await?;
-    let changed = rotate(&context.vault, &context.members, admin.0.clone(), why.leaked).await;
+    let changed = rotate(&context.vault, context.members(), admin.0.clone(), why.leaked).await;
     changed.map_err(AdminApiError::Vault)?;
     if why.leaked {
         let renewed = context.vault.renew_payload_secret(&admin.0).await;

@@ -68,7 +68,7 @@ pub(crate) async fn replace(
 ) -> Result<(), AdminApiError> {
     let old = context.gateway.signer().schedule();
     let from = Micros(respond::now(context).0.saturating_add(overlap_us));
-    let added = context.vault.add_signing_key(&context.members, &admin.0, from);
+    let added = context.vault.add_signing_key(context.members(), &admin.0, from);
     added.await.map_err(AdminApiError::Vault)?;
     for key in old.into_iter().filter(|key| key.name != signing_key_name(from)) {
         if overlap_us == 0 || matches!(key.phase, KeyPhase::Pending | KeyPhase::Retired) {

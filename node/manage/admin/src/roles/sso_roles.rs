@@ -67,7 +67,7 @@ pub(crate) async fn keep_confirmed(context: Arc<AdminContext>) {
         };
         for staff in context.replica.read(active) {
             let confirmed = Box::pin(confirm(&context, &staff));
-            if context.members.status().leads
+            if context.members().status().leads
                 && let Some(Err(error)) = health.stopping.run_until_cancelled(confirmed).await
             {
                 tracing::debug!(user = staff.user, %error, "a role from SSO is not confirmed");

@@ -143,7 +143,7 @@ pub(crate) async fn recommendation(
             accepted.iter().map(|(name, text)| DescribedTool::pinned(name, text.as_deref()));
         let tools = Vec::from_iter(tools);
         facts.fit(&tools).map_err(|error| AdminApiError::Query {
-            reason: format!("invalid facts: {error}; `--forget-facts` drops those of the policy"),
+            reason: format!("invalid facts: {error}; if the policy has it, pass `--forget-facts`"),
         })?;
         Ok::<_, AdminApiError>(recommend_with(&tools, Some(&server), asked.read_only, &facts)?)
     });

@@ -1,4 +1,4 @@
-//! The one list of findings that `status`, `doctor`, the checklist, the console and the metrics show.
+//! The one list of findings that `status`, `doctor`, the checklist, the console and a metric show.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -33,7 +33,11 @@ pub fn failing_servers(senders: &Senders) -> BTreeMap<String, String> {
         let name = &server.name;
         let outage =
             outages.get(name).map(|it| format!("calls to server `{name}` fail: {}", it.message));
-        outage.or_else(|| gateway.health.missing_list(server)).or_else(|| {
+        let unreachable = || {
+            let why = gateway.unreachable(server)?;
+            Some(format!("server `{name}` is failing: {why}; check that it runs, and its URL"))
+        };
+        outage.or_else(unreachable).or_else(|| gateway.health.missing_list(server)).or_else(|| {
             let streak = streaks.get(name).filter(|streak| streak.is_failing(now))?;
             let (last_us, cause) = &streak.last;
             Some(format!(

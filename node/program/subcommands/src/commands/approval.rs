@@ -23,7 +23,7 @@ const HEADS: [&str; 8] = ["id", "status", "owner", "grant", "server", "what", "a
 pub(super) enum ApprovalCommand {
     /// List approval requests that have not expired
     #[command(after_help = "Examples:\n  \
-        tollbook approval list --status waiting\n  \
+        tollbook approval list --status pending\n  \
         tollbook approval list --follow")]
     #[command(alias = "ls")]
     List {
@@ -87,15 +87,20 @@ pub(super) struct RequestFilter {
     server: ServerFilter,
     #[command(flatten)]
     user: UserFilter,
-    /// List only the requests with this status
-    #[arg(long, value_parser = ["waiting", "approved", "refused", "void"])]
+    /// List only the requests with this status; `pending` is `waiting`, and `rejected` is `refused`
+    #[arg(long, value_parser = ["pending", "waiting", "approved", "rejected", "refused", "void"])]
     status: Option<String>,
 }
 
 impl RequestFilter {
     fn apply(&self, client: &AdminClient, all: &mut Vec<AskedCall>) -> Result<(), Failure> {
         self.user.retain(all, |request| request.owner.as_deref());
-        all.retain(|request| self.status.as_ref().is_none_or(|status| request.status == *status));
+        let status = self.status.as_deref().map(|status| match status {
+            "pending" => "waiting",
+            "rejected" => "refused",
+            stored => stored,
+        });
+        all.retain(|request| status.is_none_or(|status| request.status == status));
         self.server.retain(client, all, |request, server| request.server == server.name)
     }
 }

@@ -28,8 +28,8 @@ const DESCRIPTION_CHARS: usize = 60;
 /// List a grant's tools, or call one through the gateway
 ///
 /// Without options, it uses the running `tollbook dev`. Exits with 0 if the call succeeded, 1 if
-/// the tool reported an error, 3 if it was denied, 4 if it may have run, and 75 if it needs
-/// approval or can be tried again.
+/// the tool reported an error, 3 if it was denied, 4 if it may have run, 5 if the token was
+/// rejected, 6 if the server or tool is unknown, and 75 if it needs approval or was not sent.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
     tollbook call\n  \
@@ -93,11 +93,26 @@ impl ToolCallArgs {
 
     fn local_dir(&self) -> Result<Dir, Failure> {
         let named = std::env::var_os("TOLLBOOK_DIR").filter(|dir| !dir.is_empty());
-        let dev = || SavedLogins::find(|name| std::env::var_os(name))?.latest_dev();
-        let dir = self.dir.clone().or_else(|| named.map(PathBuf::from)).or_else(dev);
-        let text = "no gateway is selected; start `tollbook dev`, or pass `--gateway` or `--dir`";
-        let unselected = || CommandFailure::new("TB-CLIENT-NO-NODE", Exit::Usage, text);
-        Ok(Dir::at(dir.ok_or_else(unselected)?))
+        if let Some(dir) = self.dir.clone().or_else(|| named.map(PathBuf::from)) {
+            return Ok(Dir::at(dir));
+        }
+        let saved = SavedLogins::find(|name| std::env::var_os(name));
+        let dirs = saved.iter().flat_map(SavedLogins::dev_dirs).map(Dir::at);
+        let is_running = |dir: &Dir| dir.run().ok().flatten().is_some_and(|run| run.is_alive());
+        let text = match &Vec::from_iter(dirs.filter(is_running))[..] {
+            [only] => return Ok(only.clone()),
+            [] => "no gateway is selected; start `tollbook dev`, or pass `--gateway` or `--dir`"
+                .into(),
+            several => {
+                let choice = |dir: &Dir| {
+                    let server = LastStart::read(dir.root()).unwrap_or_default().server;
+                    format!("\n--dir {}   (`{server}`)", dir.root().display())
+                };
+                let choices = String::from_iter(several.iter().map(choice));
+                format!("several `tollbook dev` are running; choose one:{choices}")
+            }
+        };
+        Err(CommandFailure::new("TB-CLIENT-NO-NODE", Exit::Usage, text).into())
     }
 }
 
@@ -127,6 +142,10 @@ pub(super) fn run(asked: &ToolCallArgs, output: Output) -> Result<Exit, Failure>
         let access = access(&target, token).await?;
         let mut client = BridgedClient::start(target, access);
         let done = list_or_call(&mut client, asked.tool.as_deref(), given, output).await;
+        let is_dev = asked.token_file.is_none() && !asked.sign_in;
+        if is_dev && done.as_ref().is_err_and(|failure| failure.code() == "TB-CALL-PENDING") {
+            out::note("The terminal of `tollbook dev` shows the command that approves this call.");
+        }
         client.close().await;
         done
     })

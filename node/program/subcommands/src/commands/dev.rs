@@ -93,12 +93,13 @@ async fn protect(asked: Dev) -> Result<Exit, Failure> {
     // The admin API's client blocks, and the thread ends when the node has stopped.
     let (done, ended) = oneshot::channel();
     let thread = std::thread::Builder::new().spawn(move || drop(done.send(setup.run())));
+    let panicked = |error| Err(failure("TB-DEV", Exit::Failed, error));
     let ran = match thread {
         Err(error) => Err(failure("TB-RUNTIME", Exit::Failed, error)),
         Ok(_) => tokio::select! {
             () = stop.wait() => Ok(()),
             () = log.summarise_regularly() => Ok(()),
-            ended = ended => ended.unwrap_or_else(|error| Err(failure("TB-DEV", Exit::Failed, error))),
+            ended = ended => ended.unwrap_or_else(panicked),
         },
     };
     // Also after an error, so that no process of the server is left.

@@ -15,7 +15,7 @@ const INVALID_PARAMS: i32 = -32_602;
 
 /// How a call ended without success.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum CallEnd {
+enum CallVerdict {
     Failed,
     Denied,
     MayHaveRun,
@@ -25,7 +25,7 @@ enum CallEnd {
     NotSent,
 }
 
-impl CallEnd {
+impl CallVerdict {
     fn failure(self, message: String) -> Failure {
         let (code, exit) = match self {
             Self::Failed => ("TB-CALL-FAILED", Exit::Failed),
@@ -43,6 +43,9 @@ impl CallEnd {
         match (rejection.bridge_cause(), rejection.code) {
             (Some(BridgeCause::NotSent), _)
             | (None, reply::UNAVAILABLE | reply::TOO_MANY_REFUSALS) => Self::NotSent,
+            (None, reply::UPSTREAM) if rejection.message.contains("nothing was sent") => {
+                Self::NotSent
+            }
             (Some(BridgeCause::Unauthenticated | BridgeCause::Status { status: 403 }), _) => {
                 Self::Unauthenticated
             }
@@ -63,19 +66,19 @@ impl CallEnd {
 /// The handshake or the list of tools has failed, so no call was made.
 pub(super) fn before_call(rejection: &RequestRejection) -> Failure {
     let why = &rejection.message;
-    match CallEnd::of(rejection) {
-        CallEnd::NotFound => CallEnd::NotFound.failure(
+    match CallVerdict::of(rejection) {
+        CallVerdict::NotFound => CallVerdict::NotFound.failure(
             "the gateway has no such endpoint for this token; check `--server` and the URL, which \
              `tollbook grant show` prints"
                 .to_owned(),
         ),
-        CallEnd::MayHaveRun => CallEnd::NotSent
+        CallVerdict::MayHaveRun => CallVerdict::NotSent
             .failure(format!("no call was made, because the handshake failed: {why}")),
-        end @ (CallEnd::Failed
-        | CallEnd::Denied
-        | CallEnd::Unauthenticated
-        | CallEnd::Pending
-        | CallEnd::NotSent) => end.failure(why.clone()),
+        end @ (CallVerdict::Failed
+        | CallVerdict::Denied
+        | CallVerdict::Unauthenticated
+        | CallVerdict::Pending
+        | CallVerdict::NotSent) => end.failure(why.clone()),
     }
 }
 
@@ -88,10 +91,11 @@ pub(super) fn report(
     let is_status = |cause| matches!(cause, BridgeCause::Status { .. });
     let raw = response.map_err(|rejection| {
         let why = &rejection.message;
-        let end = CallEnd::of(&rejection);
+        let end = CallVerdict::of(&rejection);
         if rejection.code == INVALID_PARAMS && !listed.contains(&tool) {
-            CallEnd::NotFound.failure(format!("{why}; {}", other_tools(tool, listed)))
-        } else if end == CallEnd::MayHaveRun && rejection.bridge_cause().is_some_and(is_status) {
+            CallVerdict::NotFound.failure(format!("{why}; {}", other_tools(tool, listed)))
+        } else if end == CallVerdict::MayHaveRun && rejection.bridge_cause().is_some_and(is_status)
+        {
             end.failure(format!("{why}; the call may have run"))
         } else {
             end.failure(why.clone())
@@ -109,19 +113,19 @@ pub(super) fn report(
     if needs_input {
         let text =
             "the server asks for more input, which `tollbook call` cannot give; use a client";
-        return Err(CallEnd::Failed.failure(text.to_owned()));
+        return Err(CallVerdict::Failed.failure(text.to_owned()));
     }
     if !is_error {
         return printed.map(|()| Exit::Done);
     }
     let end = if text.starts_with("[APPROVAL NEEDED]") {
-        CallEnd::Pending
+        CallVerdict::Pending
     } else if text.starts_with("[POLICY DENIED]") || text.starts_with("[LOCKED]") {
-        CallEnd::Denied
+        CallVerdict::Denied
     } else {
-        CallEnd::Failed
+        CallVerdict::Failed
     };
-    if end != CallEnd::Pending && !listed.contains(&tool) {
+    if end != CallVerdict::Pending && !listed.contains(&tool) {
         text = format!("{text}\n`{tool}` is not listed; {}", other_tools(tool, listed));
     }
     Err(end.failure(text))

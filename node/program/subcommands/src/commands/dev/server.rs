@@ -131,7 +131,8 @@ impl DevServerArgs {
         let host = || Some(url::Url::parse(self.url.as_ref()?).ok()?.domain()?.to_owned());
         let entry = || Some(LibraryEntry::of_command(&self.command)?.name.clone());
         let word = || {
-            let words = self.command.iter().filter(|word| !word.starts_with('-'));
+            let words =
+                self.command.iter().filter(|word| !word.starts_with('-') && !word.contains(' '));
             let mut stems =
                 words.filter_map(|word| word.rsplit('/').next()?.split(['@', '=', '.']).next());
             stems.find(|stem| !stem.is_empty() && !LAUNCHERS.contains(stem)).map(str::to_owned)
@@ -139,7 +140,7 @@ impl DevServerArgs {
         let name = host().or_else(entry).or_else(word).unwrap_or_default();
         let name = name.chars().filter(|c| c.is_ascii_alphanumeric() || ".-_".contains(*c));
         let name = String::from_iter(name.take(NAME_CHARS));
-        if name.is_empty() { "server".to_owned() } else { name }
+        if name.is_empty() { "mine".to_owned() } else { name }
     }
 }
 

@@ -80,7 +80,7 @@ impl DevSetup {
         let clock = Clock::default();
         let began = clock.moment();
         let added: Server = match existing(client.get::<Server>(&path))? {
-            Some(_) => client.send(Method::PUT, &path, &self.server)?,
+            Some(former) => client.send(Method::PUT, &path, &self.with_limits_of(former))?,
             None => client.send(Method::POST, &["servers"], &self.server)?,
         };
         let has_answered = clock.moment() < began.after(ANSWERED_WITHIN);
@@ -102,6 +102,25 @@ impl DevSetup {
         Err(self.unusable("the server has listed no tools within three minutes"))
     }
 
+    /// A start without a limit's flag must not lift the limit of an earlier start.
+    fn with_limits_of(&self, former: Server) -> ServerNew {
+        let mut server = self.server.clone();
+        if let Some(sandbox) = &mut server.sandbox {
+            let given = sandbox.clone();
+            sandbox.reads = given.reads.clone().or(former.sandbox.reads);
+            sandbox.home_per_user |= former.sandbox.home_per_user;
+            if given.network.is_none() && !given.observe {
+                sandbox.network = former.sandbox.network;
+                sandbox.observe = former.sandbox.observe;
+                sandbox.private_networks = former.sandbox.private_networks;
+            }
+            if *sandbox != given {
+                note("It keeps the limits of its last start. Other flags or `--dir` replace them.");
+            }
+        }
+        server
+    }
+
     fn unusable(&self, why: &str) -> Failure {
         let next = match &self.server.stdio {
             Some(_) => {
@@ -111,7 +130,11 @@ impl DevSetup {
             }
             None => "Check that the server runs at this URL, and pass its token with `--header`.",
         };
-        CommandFailure::new("TB-DEV", Exit::Failed, format!("{why}\n{next}")).into()
+        let is_limited = self.server.sandbox.as_ref().is_some_and(|it| it.network.is_some());
+        let mirror = "\nWith `--network`, a package registry or mirror at a private address also \
+                      needs `--private-network CIDR`.";
+        let mirror = if is_limited { mirror } else { "" };
+        CommandFailure::new("TB-DEV", Exit::Failed, format!("{why}\n{next}{mirror}")).into()
     }
 
     fn apply_policy(&self, client: &AdminClient) -> Result<(), Failure> {
