@@ -251,10 +251,10 @@ hook: toolchain desktop #bench The time that `tollbook-client hook` adds to a bu
 	$(call programs,tollbook)
 	bench/hook $(PROGRAMS)/tollbook --client $(CARGO_TARGET_DIR)/desktop/tollbook-client
 
-quarter: toolchain #bench An auditor's policy and a reconciliation, on 200,000 and 2,000,000 calls with planted findings
+quarter: toolchain #bench An auditor's policy and a reconciliation, on 200,000 and 800,000 calls with planted findings
 	$(call programs,quarter)
 	$(PROGRAMS)/quarter 200000
-	$(PROGRAMS)/quarter 2000000
+	$(PROGRAMS)/quarter 800000
 
 check-latency: toolchain #bench The time that an external check on loopback adds to a call
 	$(call programs,tollbook)

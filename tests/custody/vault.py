@@ -1,4 +1,4 @@
-"""Follows docs/how-to/vault.md with a real Vault and its agent, then rotates secrets and seals Vault.
+"""Follows docs/how-to/credentials.md with a real Vault and its agent, then rotates secrets and seals Vault.
 
     vault.py PROGRAMS WORK
 
@@ -60,7 +60,7 @@ class Page:
     """The code blocks of the guide that have not run yet."""
 
     def __init__(self) -> None:
-        text = (TREE / "docs/how-to/vault.md").read_text()
+        text = (TREE / "docs/how-to/credentials.md").read_text().partition("## Use secrets from Vault")[2]
         text = re.sub("|".join(map(re.escape, REPLACEMENTS)), lambda found: REPLACEMENTS[found[0]], text)
         self.blocks: list[tuple[str, str]] = re.findall(r"^```([^\n]+)\n(.*?)^```", text, re.M | re.S)
 

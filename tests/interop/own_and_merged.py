@@ -42,7 +42,7 @@ ACTIONS = ("accept", "decline", "cancel")
 UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 # Fields whose values differ from run to run.
 VOLATILE = {"taskId", "createdAt", "lastUpdatedAt"}
-REFERENCE = Path(__file__).resolve().parents[2] / "docs/reference/one-endpoint.md"
+REFERENCE = Path(__file__).resolve().parents[2] / "docs/reference/clients.md"
 # The differences that this test allows, each with words of the reference that must announce it.
 ALLOWED = {
     "names of tools and prompts": "`PREFIX_name`",

@@ -1,5 +1,5 @@
 """Real clients sign in through Chromium at npm's `oidc-provider`, and call: on three nodes behind a
-balancer with TLS. The administrator's commands come from sso.md, upstream-oauth.md and grants.md
+balancer with TLS. The administrator's commands come from sso.md, http-servers.md and grants.md
 in docs/how-to. Started by `run`."""
 
 import contextlib
@@ -174,7 +174,7 @@ def set_groups(*groups: str) -> None:
 
 def roles_follow_groups(nodes: list[Node]) -> None:
     rules = json.loads(Path("sso.json").read_text())
-    rules.update(json.loads("{" + example("roles.md", '"groups"') + "}"))
+    rules.update(json.loads("{" + example("grants.md", '"groups"') + "}"))
     shell("tollbook team add payments")
     Path("sso.json").write_text(json.dumps(rules))
     shell("tollbook sso apply sso.json")
@@ -205,10 +205,10 @@ def main() -> None:
     apply_sso_rules()
     clients_sign_in_for_one_server()
     the_official_suite_passes()
-    assert "connected" in shell(example("upstream-oauth.md", "server add notes"))
+    assert "connected" in shell(example("http-servers.md", "server add notes"))
     the_connected_server_is_called()
     services.wait_for_output("server refresh_token")
-    shell(example("upstream-oauth.md", "disconnect-oauth"))
+    shell(example("http-servers.md", "disconnect-oauth"))
     services.wait_for_output("revoked")
     assert "Python SDK" in shell(example("sso.md", "sso list"))
     shell(example("grants.md", "user remove"))

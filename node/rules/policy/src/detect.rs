@@ -1,6 +1,6 @@
 //! Finds secrets, hidden characters, URLs, e-mail addresses, card numbers and IBANs in a text.
 //!
-//! `docs/reference/detectors.md` says what each detector finds. Repeating a regex search after each
+//! `docs/reference/policy.md` says what each detector finds. Repeating a regex search after each
 //! match takes quadratic time on some texts, so each detector is hand-written and starts from bytes
 //! that a match must contain. Its prefilter finds these candidates with vector instructions, and
 //! their number tells how long matching can take.

@@ -53,7 +53,7 @@ fn the_accuracy_on_known_and_on_held_out_servers_is_the_documented_one() {
     assert!(found.0 * 100 >= found.1 * 95, "{found:?}");
     assert!(missed.0 * 100 <= missed.1, "{missed:?}");
     assert!(raised.0 * 100 <= raised.1 * 15, "{raised:?}");
-    let page = stored("../../../docs/reference/tool-classes.md").replace(',', "");
+    let page = stored("../../../docs/reference/policy-tools.md").replace(',', "");
     let all = Vec::from_iter(counts.into_iter().chain(accuracy("tests/servers/held-out.tsv")));
     assert!(all.iter().all(|(count, of)| page.contains(&format!("| {count} of {of} "))), "{all:?}");
 }
