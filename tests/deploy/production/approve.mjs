@@ -5,7 +5,11 @@ import { createRequire } from "node:module";
 const [modules, executablePath, url] = process.argv.slice(2);
 const { chromium } = createRequire(`${modules}/`)("playwright-core");
 // These are the lab's addresses, and nothing else resolves.
-const hosts = ["a.example.com 10.20.0.11", "sso.example.com 10.20.0.10", "login.example.com 10.20.0.1"];
+const hosts = [
+  "a.example.com 10.20.0.11",
+  "sso.example.com 10.20.0.10",
+  "login.example.com 10.20.0.1",
+];
 const rules = [...hosts, "* ~NOTFOUND"].map((rule) => `MAP ${rule}`).join(", ");
 const browser = await chromium.launch({ executablePath, args: [`--host-resolver-rules=${rules}`] });
 try {

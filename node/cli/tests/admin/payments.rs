@@ -82,7 +82,7 @@ fn a_repeat_needs_approval_from_someone_who_has_not_changed_the_payee() {
 }
 
 #[test]
-fn a_budget_counts_one_currency_and_nobody_approves_what_it_denies() {
+fn a_budget_counts_one_currency_and_no_user_approves_what_it_denies() {
     let fixture = ClusterFixture::of(1, "");
     fixture.server("s", &tools());
     let budget = json!({

@@ -36,7 +36,10 @@ export async function page({ query, me }) {
   const { name, policy } = query;
   const step = name ? (policy ? 2 : 1) : 0;
   return [
-    title(name ? `Set up ${name}` : "Add server", "Put an MCP server behind the gateway, with a policy and a first grant."),
+    title(
+      name ? `Set up ${name}` : "Add server",
+      "Put an MCP server behind the gateway, with a policy and a first grant.",
+    ),
     el(
       "ol",
       { className: "steps" },

@@ -22,7 +22,8 @@ async function decideEach(calls, verb, send) {
   for (const call of calls)
     await send(call).then(
       ({ status }) => (waiting += Number(status === "waiting")),
-      ({ message }) => failures.push(box("", `Request ${call.id} is not decided: `, prose(message))),
+      ({ message }) =>
+        failures.push(box("", `Request ${call.id} is not decided: `, prose(message))),
     );
   return refresh(
     [

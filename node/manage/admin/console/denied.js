@@ -21,8 +21,8 @@ import {
 import { panel, periodChoice, title } from "./layout.js";
 import { callsIn, withoutAsked } from "./outcomes.js";
 import { locate } from "./places.js";
-import { sentenceList, wordsAt } from "./rules.js";
 import { callFacts, fetchRecord } from "./record.js";
+import { sentenceList, wordsAt } from "./rules.js";
 import { dataTable } from "./table.js";
 
 const AROUND_CHARS = 800;
@@ -127,13 +127,14 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
     ),
   );
   // A policy that was removed and recreated restarts its revision numbers.
-  const [before, after] = [then?.digest === digest ? then : undefined, now].map(
-    (one) =>
-      one?.text ? box(
-        "stack",
-        sentenceList(wordsAt(one.text, pointer || rule)),
-        details("JSON", excerpt(one.text, pointer || rule)),
-      ) : undefined,
+  const [before, after] = [then?.digest === digest ? then : undefined, now].map((one) =>
+    one?.text
+      ? box(
+          "stack",
+          sentenceList(wordsAt(one.text, pointer || rule)),
+          details("JSON", excerpt(one.text, pointer || rule)),
+        )
+      : undefined,
   );
   return [
     line(

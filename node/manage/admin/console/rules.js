@@ -136,7 +136,8 @@ function limitInWords(limit) {
 }
 
 /** @type {(sentences: string[]) => Child} */
-export const sentenceList = (sentences) => sentences.map((one) => box("", el("bdi", {}, prose(one))));
+export const sentenceList = (sentences) =>
+  sentences.map((one) => box("", el("bdi", {}, prose(one))));
 
 /** Nothing is left out of it, so it also has the fields that have no wording.
  * @type {(label: string, value: unknown) => Child} */
@@ -237,9 +238,10 @@ export function wordsAt(policyText, pointer) {
     .map((part) => part.replaceAll("~1", "/").replaceAll("~0", "~"));
   if (section === "default") return ["Denied: the policy does not list this tool"];
   if (section === "hide") return ["Denied: the policy hides this tool"];
-  const entry = section === "tools" && parseExactly(policyText.replace(/^\ufeff/, "")).tools?.[tool];
-  if (!entry?.[list] && entry?.[list] !== "") return [];
-  const part = Array.isArray(entry[list]) && list !== "only" ? entry[list][index] : undefined;
+  if (section !== "tools") return [];
+  const field = parseExactly(policyText.replace(/^\ufeff/, "")).tools?.[tool]?.[list];
+  if (field === undefined) return [];
+  const part = Array.isArray(field) && list !== "only" ? field[Number(index)] : undefined;
   if (list === "limits") return part ? [limitInWords(part)] : [];
-  return plainRules({ [list]: part ? [part] : entry[list] });
+  return plainRules({ [list]: part ? [part] : field });
 }

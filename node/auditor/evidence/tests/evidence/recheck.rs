@@ -1,7 +1,6 @@
 //! Rechecks logs that are validly signed: an honest one, and ones with a planted enforcement bug.
 
 mod auditor;
-mod books;
 mod guardrails;
 mod history;
 mod inputs;
@@ -9,6 +8,7 @@ mod known_values;
 mod ledger;
 mod payments;
 mod quarter;
+mod random_ledgers;
 mod renames;
 mod signed_log;
 

@@ -40,15 +40,15 @@ struct CommandTable {
     read_only: Vec<String>,
     variables: Vec<String>,
     reading_verbs: Vec<String>,
-    unlisted_programs: Vec<String>,
-    programs: Vec<CommandRow>,
+    unlisted_executables: Vec<String>,
+    executables: Vec<CommandRow>,
     patterns: Map<String, Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct CommandRow {
-    programs: String,
+    executables: String,
     flags: Option<String>,
     other_flags: Option<String>,
     reads: Vec<String>,
@@ -113,12 +113,12 @@ impl CommandRow {
         let flags = self.flags.as_ref().map(|flags| format!("[{flags}]")).unwrap_or_default();
         let runs = self.runs.iter().filter(move |_| list == CommandList::Routine);
         let usages = self.reads.iter().chain(&self.edits).chain(runs);
-        usages.map(move |usage| joined(&[&self.programs, &flags, usage]))
+        usages.map(move |usage| joined(&[&self.executables, &flags, usage]))
     }
 
     fn known_flags(&self) -> Option<String> {
         let all = Vec::from_iter(self.flags.iter().chain(&self.other_flags).map(String::as_str));
-        (!all.is_empty()).then(|| format!("{} [{}]", self.programs, all.join(" ")))
+        (!all.is_empty()).then(|| format!("{} [{}]", self.executables, all.join(" ")))
     }
 
     /// The entries of a blocklist. Adds the patterns that only they need.
@@ -132,7 +132,7 @@ impl CommandRow {
             let mut passing = also_reads.iter().chain(proposes).peekable();
             if passing.peek().is_some() {
                 let name =
-                    format!("{}-passes", self.programs.split('|').next().unwrap_or_default());
+                    format!("{}-passes", self.executables.split('|').next().unwrap_or_default());
                 entry = format!("{entry} !<subcommands:{name}>");
                 patterns.insert(name, phrases_pattern(passing).into());
             }
@@ -141,7 +141,7 @@ impl CommandRow {
             let named = "!--help|--dry-run <subcommands:changing-verb>";
             all.extend((*verb == VerbPosition::Last).then(|| named.to_owned()));
         }
-        all.iter().map(|entry| joined(&[&self.programs, entry])).collect()
+        all.iter().map(|entry| joined(&[&self.executables, entry])).collect()
     }
 }
 
@@ -150,10 +150,10 @@ impl CommandTable {
     fn listed_pattern(&self) -> String {
         let mut names = BTreeSet::new();
         let mut patterns = BTreeSet::new();
-        for row in &self.programs {
-            match row.programs.strip_prefix('<') {
+        for row in &self.executables {
+            match row.executables.strip_prefix('<') {
                 Some(slot) => patterns.extend(pattern_names(slot).next()),
-                None => names.extend(row.programs.split('|').map(literal_pattern)),
+                None => names.extend(row.executables.split('|').map(literal_pattern)),
             }
         }
         let patterns = patterns.into_iter().filter_map(|name| self.patterns.get(name)?.as_str());
@@ -167,8 +167,9 @@ impl CommandTable {
             patterns.insert(name.to_owned(), pattern.into());
         }
         patterns.insert("listed".to_owned(), self.listed_pattern().into());
-        let unlisted = self.unlisted_programs.iter().map(|entry| format!("<text:!listed> {entry}"));
-        self.programs.iter().flat_map(|row| row.risks(list, patterns)).chain(unlisted).collect()
+        let unlisted =
+            self.unlisted_executables.iter().map(|entry| format!("<text:!listed> {entry}"));
+        self.executables.iter().flat_map(|row| row.risks(list, patterns)).chain(unlisted).collect()
     }
 }
 
@@ -183,7 +184,7 @@ impl CommandList {
     pub(crate) fn add_to(self, value: &mut Value) {
         let table = &*TABLE;
         let mut patterns = TABLE.patterns.clone();
-        let rows = || table.programs.iter();
+        let rows = || table.executables.iter();
         let lists: Vec<(&str, Vec<String>)> = match self {
             Self::Inert | Self::Routine => {
                 set(value, "expand", true);
@@ -213,9 +214,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_program_lists_its_flags_once_and_each_pattern_is_used() {
-        let with_flags = TABLE.programs.iter().filter(|row| row.known_flags().is_some());
-        let names = Vec::from_iter(with_flags.flat_map(|row| row.programs.split('|')));
+    fn each_executable_lists_its_flags_once_and_each_pattern_is_used() {
+        let with_flags = TABLE.executables.iter().filter(|row| row.known_flags().is_some());
+        let names = Vec::from_iter(with_flags.flat_map(|row| row.executables.split('|')));
         assert_eq!(names.len(), BTreeSet::from_iter(&names).len(), "{names:?}");
         let values = [CommandList::Routine, CommandList::Risks].map(|list| {
             let mut value = json!({});

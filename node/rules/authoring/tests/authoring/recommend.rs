@@ -190,7 +190,7 @@ fn known_risks_asks_about_wrapped_commands() {
 }
 
 #[test]
-fn known_risks_judges_commands_by_their_effect_and_has_one_switch() {
+fn known_risks_evaluates_commands_by_their_effect_and_has_one_switch() {
     let [_, known_risks, _] = AgentPolicy::all();
     let policies = [known_risks.policy(false), known_risks.policy_with_pull_requests()];
     let policies = policies.map(|found| check(&found.unwrap().policy).unwrap());

@@ -15,7 +15,7 @@ const INVALID_PARAMS: i32 = -32_602;
 
 /// How a call ended without success.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum CallVerdict {
+enum CallResultKind {
     Failed,
     Denied,
     MayHaveRun,
@@ -25,7 +25,7 @@ enum CallVerdict {
     NotSent,
 }
 
-impl CallVerdict {
+impl CallResultKind {
     fn failure(self, message: String) -> Failure {
         let (code, exit) = match self {
             Self::Failed => ("TB-CALL-FAILED", Exit::Failed),
@@ -66,19 +66,19 @@ impl CallVerdict {
 /// The handshake or the list of tools has failed, so no call was made.
 pub(super) fn before_call(rejection: &RequestRejection) -> Failure {
     let why = &rejection.message;
-    match CallVerdict::of(rejection) {
-        CallVerdict::NotFound => CallVerdict::NotFound.failure(
+    match CallResultKind::of(rejection) {
+        CallResultKind::NotFound => CallResultKind::NotFound.failure(
             "the gateway has no such endpoint for this token; check `--server` and the URL, which \
              `tollbook grant show` prints"
                 .to_owned(),
         ),
-        CallVerdict::MayHaveRun => CallVerdict::NotSent
+        CallResultKind::MayHaveRun => CallResultKind::NotSent
             .failure(format!("no call was made, because the handshake failed: {why}")),
-        end @ (CallVerdict::Failed
-        | CallVerdict::Denied
-        | CallVerdict::Unauthenticated
-        | CallVerdict::Pending
-        | CallVerdict::NotSent) => end.failure(why.clone()),
+        end @ (CallResultKind::Failed
+        | CallResultKind::Denied
+        | CallResultKind::Unauthenticated
+        | CallResultKind::Pending
+        | CallResultKind::NotSent) => end.failure(why.clone()),
     }
 }
 
@@ -91,10 +91,11 @@ pub(super) fn report(
     let is_status = |cause| matches!(cause, BridgeCause::Status { .. });
     let raw = response.map_err(|rejection| {
         let why = &rejection.message;
-        let end = CallVerdict::of(&rejection);
+        let end = CallResultKind::of(&rejection);
         if rejection.code == INVALID_PARAMS && !listed.contains(&tool) {
-            CallVerdict::NotFound.failure(format!("{why}; {}", other_tools(tool, listed)))
-        } else if end == CallVerdict::MayHaveRun && rejection.bridge_cause().is_some_and(is_status)
+            CallResultKind::NotFound.failure(format!("{why}; {}", other_tools(tool, listed)))
+        } else if end == CallResultKind::MayHaveRun
+            && rejection.bridge_cause().is_some_and(is_status)
         {
             end.failure(format!("{why}; the call may have run"))
         } else {
@@ -113,19 +114,19 @@ pub(super) fn report(
     if needs_input {
         let text =
             "the server asks for more input, which `tollbook call` cannot give; use a client";
-        return Err(CallVerdict::Failed.failure(text.to_owned()));
+        return Err(CallResultKind::Failed.failure(text.to_owned()));
     }
     if !is_error {
         return printed.map(|()| Exit::Done);
     }
     let end = if text.starts_with("[APPROVAL NEEDED]") {
-        CallVerdict::Pending
+        CallResultKind::Pending
     } else if text.starts_with("[POLICY DENIED]") || text.starts_with("[LOCKED]") {
-        CallVerdict::Denied
+        CallResultKind::Denied
     } else {
-        CallVerdict::Failed
+        CallResultKind::Failed
     };
-    if end != CallVerdict::Pending && !listed.contains(&tool) {
+    if end != CallResultKind::Pending && !listed.contains(&tool) {
         text = format!("{text}\n`{tool}` is not listed; {}", other_tools(tool, listed));
     }
     Err(end.failure(text))

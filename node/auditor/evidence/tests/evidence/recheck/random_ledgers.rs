@@ -1,4 +1,4 @@
-//! Generated books under random filters. Correct ones pass both of an auditor's tests, and none
+//! Generated accounts under random filters. Correct ones pass both of an auditor's tests, and none
 //! passes with one fault in the chosen population.
 
 use std::path::{Path, PathBuf};
@@ -15,8 +15,8 @@ use tollbook_report::WorkingPaper;
 use super::signed_log::{START, SignedLog, TestCall, to_test, write_identity};
 use super::{ANNA, CARL, HOUR};
 
-const USUAL_BOOKS: u64 = 12;
-const THOROUGH_BOOKS: u64 = 1_000;
+const USUAL_LEDGERS: u64 = 12;
+const THOROUGH_LEDGERS: u64 = 1_000;
 /// One step takes place in each, after the log's first.
 const HOURS: u64 = 14;
 const CURRENCIES: [(&str, usize); 3] = [("EUR", 2), ("JPY", 0), ("KWD", 3)];
@@ -77,7 +77,7 @@ struct Payment {
 
 /// Anna makes all payments.
 #[derive(Clone, Debug)]
-struct Books {
+struct Accounts {
     payments: Vec<Payment>,
     /// The hour, the grant and the vendor of each change of an account.
     changes: Vec<(u64, &'static str, &'static str)>,
@@ -125,7 +125,7 @@ const fn time_of(hour: u64) -> u64 {
     START + hour * HOUR + HOUR / 2
 }
 
-impl Books {
+impl Accounts {
     fn generate(dice: &mut Dice) -> Self {
         let currency = dice.pick(&CURRENCIES);
         let mut payments = Vec::new();
@@ -313,21 +313,21 @@ impl Payment {
 }
 
 #[test]
-fn correct_books_pass_and_none_with_a_fault_does() {
-    let count = std::env::var_os("TOLLBOOK_THOROUGH").map_or(USUAL_BOOKS, |_| THOROUGH_BOOKS);
+fn correct_ledgers_pass_and_none_with_a_fault_does() {
+    let count = std::env::var_os("TOLLBOOK_THOROUGH").map_or(USUAL_LEDGERS, |_| THOROUGH_LEDGERS);
     let (keys, rule) = (TempDir::new().unwrap(), AuditorPolicy::new(RULE).unwrap());
     let recipient = write_identity(&keys.path().join("key"));
     let key = read_identities(&keys.path().join("key")).unwrap();
     for seed in 1..=count {
         let (mut dice, dir) =
             (Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)), TempDir::new().unwrap());
-        let books = Books::generate(&mut dice);
-        let export = books.export(dir.path(), &recipient);
-        for paper in books.papers(&export, &key, &rule) {
-            assert_eq!(paper.result().0, "passed", "seed {seed}: {paper:#?}\n{}", books.file());
+        let accounts = Accounts::generate(&mut dice);
+        let export = accounts.export(dir.path(), &recipient);
+        for paper in accounts.papers(&export, &key, &rule) {
+            assert_eq!(paper.result().0, "passed", "seed {seed}: {paper:#?}\n{}", accounts.file());
         }
         for fault in FAULTS {
-            let (mut faulty, dir) = (books.clone(), TempDir::new().unwrap());
+            let (mut faulty, dir) = (accounts.clone(), TempDir::new().unwrap());
             let own = faulty.plant(fault, &mut dice).then(|| faulty.export(dir.path(), &recipient));
             let papers = faulty.papers(own.as_ref().unwrap_or(&export), &key, &rule);
             let [of_ledger, of_rule] = papers.each_ref().map(|paper| paper.result().0 == "passed");
