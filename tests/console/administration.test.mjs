@@ -101,7 +101,7 @@ test("a server whose calls fail is not green", async () => {
   await seesCounted(page, "servers", "✕ Failing");
   assert.equal(await page.locator("main .allow").count(), 0);
   await go(page, "overview");
-  await sees(page, /Critical\s+Server shop /);
+  await sees(page, /Critical\s*Server shop /);
   await go(page, "servers?name=shop");
   await submit(page, "Edit", { URL: fixture.urls.shop });
   await sees(page, "Server saved.");

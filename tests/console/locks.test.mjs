@@ -170,8 +170,9 @@ test("a policy's automatic locks and budget are shown, and outlast a new rule", 
   await submit(page, "Add rule", { Tool: "send_receipt" });
   await submit(page, "Review and apply");
   await sees(page, "Revision 3 is active");
-  await sees(page, JSON.stringify(auto_lock));
-  await sees(page, JSON.stringify(policy.audit));
+  await page.getByText("Other fields, as JSON").click();
+  const shown = JSON.parse(await page.innerText("details[open] pre"));
+  assert.deepEqual(shown, { auto_lock, audit: policy.audit });
 });
 
 test("under two-person approval, a lock stays until its removal is approved", async () => {

@@ -288,7 +288,8 @@ test("a user collects a token and stores a key that no administrator sees", asyn
   const address = await page.innerText("pre");
   const [own, late] = [await open(browser, address), await open(browser, address)];
   await press(own, "Collect my token");
-  await sees(own, "Some calls are denied: Refunds over 100 are not allowed.");
+  await sees(own, "Needs approval if the call has arguments");
+  await sees(own, "Denied for some calls: Refunds over 100 are not allowed.");
   const [token, lines] = await own.locator("pre").allInnerTexts();
   await own.getByLabel("Your key").fill("a-key");
   await press(own, "Store key");

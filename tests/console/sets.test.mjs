@@ -56,8 +56,9 @@ test("a user's values are added and removed, and stay text", async () => {
 test("a policy's page shows the rules, and evaluates them", async () => {
   await go(page, "policies?name=refunds");
   await sees(page, "Needs approval (the call waits up to 50s) for every call");
-  await sees(page, /for one element of to, .* is not known in .*the owner can confirm/);
-  await sees(page, "500.50 money per day");
+  await sees(page, /the owner can confirm.* for one element of to, .* is not known in/);
+  await sees(page, "500.50 in amount per day");
+  await page.locator("tr", { hasText: "list_charges" }).getByText("JSON").click();
   await sees(page, "result.all[*]");
   for (const [tool, shown] of [
     ["send_receipt", "sets count as empty"],

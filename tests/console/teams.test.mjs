@@ -96,7 +96,7 @@ let tina;
 
 test("the team's administrator sees only the team, on every page, and offers its server", async () => {
   tina = await signIn("tina", `${fixture.urls.admin}/console/`);
-  await sees(tina, "1 server,");
+  await sees(tina, "1 in all,");
   /** @type {string[]} */
   const refused = [];
   tina.on("response", (one) => one.status() === 403 && refused.push(one.url()));

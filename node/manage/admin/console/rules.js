@@ -72,6 +72,8 @@ const inWords = ({ conditions = [], marked, refused_by }) =>
           .replace(/^args$/, "the call")
           .replace(/^args\./, "")
           .replace(/^seen\.(.*)/, "the $1 data received, in bytes,");
+      if (path === "args" && op === "exists")
+        return `the call has ${value === false ? "no " : ""}arguments`;
       if (op === "integer") return `${subject} is ${value ? "an integer" : "a fraction"}`;
       return op === "exists"
         ? `${subject} is ${value === false ? "missing" : "given"}`
