@@ -160,12 +160,44 @@ impl Uploader {
         Ok(())
     }
 
+    /// Fills an empty archive with the signed records. It stores no checkpoint, which must follow
+    /// a point.
+    pub fn upload_backlog(&mut self, source: &UploadSource<'_>) -> Result<(), ArchiveError> {
+        if self.records.is_none()
+            && let Some((_, size)) = newest_checkpoint(&dir::log_dir(source.data))?
+        {
+            self.upload_parts(source, size)?;
+        }
+        Ok(())
+    }
+
     /// Uploads the records that the node's newest checkpoint covers, and then that checkpoint.
     pub fn upload_records(&mut self, source: &UploadSource<'_>) -> Result<(), ArchiveError> {
-        let log = dir::log_dir(source.data);
-        let Some((note, size)) = newest_checkpoint(&log)? else {
+        let Some((note, size)) = newest_checkpoint(&dir::log_dir(source.data))? else {
             return Ok(());
         };
+        let at = self.upload_parts(source, size)?;
+        if self.checkpoint < size {
+            let folder = ArchivedFile::Segment(at.segment).folder(&self.archive.log);
+            self.archive.create(&format!("{folder}{size:020}{NOTE}"), &note)?;
+            self.checkpoint = size;
+            if self.trusted != Some(at.segment) {
+                let path = dir::default_trust_path(source.data);
+                let trust = fs::read(&path).map_err(ArchiveError::at(&path))?;
+                self.archive.create(&format!("{folder}{}", local::TRUST), &trust)?;
+                self.trusted = Some(at.segment);
+            }
+        }
+        Ok(())
+    }
+
+    /// Uploads the missing records below `size`, and returns where they end.
+    fn upload_parts(
+        &mut self,
+        source: &UploadSource<'_>,
+        size: u64,
+    ) -> Result<RecordPosition, ArchiveError> {
+        let log = dir::log_dir(source.data);
         let segments = dir::segments(&log).map_err(ArchiveError::at(&log))?;
         let first = segments.first().copied().unwrap_or(0);
         // Records that were pruned while there was no archive cannot be uploaded any more.
@@ -182,18 +214,7 @@ impl Uploader {
             at = self.upload_part(&log, at, size)?;
             self.records = Some(at);
         }
-        if self.checkpoint < size {
-            let folder = ArchivedFile::Segment(at.segment).folder(&self.archive.log);
-            self.archive.create(&format!("{folder}{size:020}{NOTE}"), &note)?;
-            self.checkpoint = size;
-            if self.trusted != Some(at.segment) {
-                let path = dir::default_trust_path(source.data);
-                let trust = fs::read(&path).map_err(ArchiveError::at(&path))?;
-                self.archive.create(&format!("{folder}{}", local::TRUST), &trust)?;
-                self.trusted = Some(at.segment);
-            }
-        }
-        Ok(())
+        Ok(at)
     }
 
     fn upload_part(

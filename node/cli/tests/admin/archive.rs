@@ -187,6 +187,17 @@ fn expanded(path: &Path) -> Vec<u8> {
 }
 
 #[test]
+fn an_empty_archive_gets_the_records_before_its_first_state() {
+    let archiving = Archiving::of(1);
+    archiving.wait_for_records(0);
+    let first_write = |kind| {
+        let written = |file: PathBuf| file.metadata().ok()?.modified().ok();
+        archiving.files(kind).into_iter().filter_map(written).min().unwrap()
+    };
+    assert!(first_write("records") <= first_write("state"));
+}
+
+#[test]
 fn the_next_leader_continues_and_the_parts_are_the_nodes_files() {
     let mut it = Archiving::of(3);
     it.pay(0);

@@ -151,6 +151,8 @@ impl UploadRound {
         // Neither place waits for the other: an erasure must not, and the records must not.
         let keys = self.upload_day_keys(&erasable, &mut memory.day_keys);
         let mut uploader = memory.uploader.take().map_or_else(|| Uploader::open(archive), Ok)?;
+        // An existing log can take hours, after which the first point would be as old.
+        self.with_source(|source| uploader.upload_backlog(source))?;
         let point =
             keys.and_then(|keys| self.upload_point(&mut memory.points, uploader.archive(), &keys));
         self.with_source(|source| uploader.upload_records(source))?;
