@@ -17,7 +17,6 @@ try {
   const page = await browser.newPage({ ignoreHTTPSErrors: true });
   await page.goto(url);
   await page.getByRole("button", { name: "Sign in with SSO" }).click();
-  const approve = page.getByRole("button", { name: "Approve", exact: true });
   await page.waitForURL((at) => at.hostname !== "a.example.com");
   while (new URL(page.url()).hostname !== "a.example.com") {
     if (await page.locator("[name=login]").count()) {
@@ -26,7 +25,8 @@ try {
     }
     await Promise.all([page.waitForNavigation(), page.locator("form button").first().click()]);
   }
-  await approve.click();
+  await page.locator("tbody a").first().click();
+  await page.getByRole("button", { name: "Approve", exact: true }).click();
   await page.getByRole("button", { name: "Approve and apply change" }).click();
   await page.locator("dialog[open]").waitFor({ state: "detached" });
 } finally {
