@@ -1,5 +1,7 @@
 //! Reads amounts as ledgers and spreadsheets print them, without rounding.
 
+use unicode_normalization::UnicodeNormalization as _;
+
 use tollbook_policy::ReadPath;
 use tollbook_policy::json::Value;
 use tollbook_report::PaperMoney;
@@ -137,7 +139,10 @@ pub(crate) fn is_code(text: &str) -> bool {
 }
 
 pub(crate) fn normal_code(text: &str) -> String {
-    if text.chars().count() <= CODE_CHARS_MAX { text.to_uppercase() } else { String::new() }
+    if text.chars().count() > CODE_CHARS_MAX {
+        return String::new();
+    }
+    text.nfkc().flat_map(char::to_uppercase).collect()
 }
 
 /// The sum of the amounts at a path of a policy. Without a currency beside them, the path stands

@@ -1,5 +1,7 @@
 //! How rows and calls are read, and when two values are equal.
 
+use unicode_normalization::UnicodeNormalization as _;
+
 use tollbook_policy::MarkKind;
 
 use super::currencies::CurrencySource;
@@ -18,6 +20,15 @@ pub(super) fn digest_of(normal_forms: &[String]) -> ValuesDigest {
     let mut digest = ValuesDigest::default();
     hasher.finalize_xof().fill(&mut digest);
     digest
+}
+
+/// The normal form of a text. Some systems save an accent as a character of its own.
+fn as_text(text: &str) -> String {
+    match text {
+        "" => String::new(),
+        _ if text.is_ascii() => format!("={text}"),
+        _ => format!("={}", text.nfc()),
+    }
 }
 
 /// The choices of the flags, or of a mapping file.
@@ -96,7 +107,6 @@ impl ReconcileOptions {
         found: FoundValue<'_>,
     ) -> Result<String, &'static str> {
         let text = found.reading(pair).extract(found.text).ok_or(SEVERAL_MATCHES)?;
-        let as_text = |text: &str| if text.is_empty() { String::new() } else { format!("={text}") };
         Ok(match pair.kind {
             _ if text.is_empty() => String::new(),
             Some(MarkKind::Amount) => self.amount(pair, found)?.normal_form(),

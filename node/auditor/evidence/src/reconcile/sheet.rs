@@ -1,5 +1,7 @@
 //! Reads chosen columns of a CSV or JSON file, as spreadsheets and ledgers save it.
 
+use std::collections::HashSet;
+
 use csv::{Reader, ReaderBuilder, StringRecord};
 
 use super::json_rows;
@@ -130,6 +132,8 @@ impl SheetLayout {
 }
 
 fn no_header(columns: &[&str], widest: &StringRecord) -> String {
+    let mut seen = HashSet::new();
+    let names = Vec::from_iter(columns.iter().copied().filter(|name| seen.insert(*name)));
     let cells = Vec::from_iter(widest).join("`, `");
     let advice = if cells.contains(char::REPLACEMENT_CHARACTER) {
         "it is not UTF-8, so give its `--encoding`, such as `windows-1252`"
@@ -139,7 +143,7 @@ fn no_header(columns: &[&str], widest: &StringRecord) -> String {
     format!(
         "none of its first {HEADER_RECORDS_MAX} rows has the columns `{}`, and the widest has \
          `{}`; {advice}",
-        columns.join("`, `"),
+        names.join("`, `"),
         String::from_iter(cells.chars().take(400))
     )
 }

@@ -140,6 +140,15 @@ fn repeated_keys_pair_by_their_values_and_equal_ones_are_duplicates() {
 }
 
 #[test]
+fn an_accent_is_equal_however_it_is_encoded() {
+    let mut s = Scenario::new();
+    s.run(call("pay", r#"{"id":"é-1","to":"Müller GmbH"}"#));
+    let read = reconciler(s, &pairs("args.id", ("payee", "args.to")));
+    assert_eq!(read("id,payee\ne\u{301}-1,Mu\u{308}ller GmbH".as_bytes()), "matched 1");
+    assert_eq!(read("id,payee\né-1,Muller GmbH".as_bytes()), "difference 1");
+}
+
+#[test]
 fn a_failure_in_ordinary_text_explains_no_row() {
     let mut s = Scenario::new();
     answered(&mut s, r#"{"id":"a"}"#, "Failed to create refund");
