@@ -132,6 +132,7 @@ class AwsSite:
 
     def check_round_trip(self, node: Node) -> None:
         wait_until(lambda: any("secrets-" in it["key"] for it in self.minio.versions(f"{KEYS}/{node.name}")))
+        wait_until(lambda: any("trust.policy" in it["key"] for it in self.minio.versions(f"{ARCHIVE}/{node.name}")))
         config = node.dir / "tollbook.toml"
         shown = run(self.binary, "archive", "verify", "--config", config, "--output=json", env=self.env)
         require(json.loads(shown)["has_keys"], f"{node.name}: the node archives, and the archive verifies")
