@@ -14,7 +14,7 @@ use crate::commands::{Exit, Failure, Output, out};
 const INVALID_PARAMS: i32 = -32_602;
 
 /// How a call ended without success.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallResultKind {
     Failed,
     Denied,
@@ -37,6 +37,16 @@ impl CallResultKind {
             Self::NotSent => ("TB-CALL-NOT-SENT", Exit::Temporary),
         };
         CommandFailure::new(code, exit, message).into()
+    }
+
+    fn of_tool_error(text: &str) -> Self {
+        match text.split_once(']').map(|(tag, _)| tag) {
+            Some("[APPROVAL NEEDED") => Self::Pending,
+            Some("[POLICY DENIED" | "[LOCKED") => Self::Denied,
+            // It ran, and only the withheld result could say whether it succeeded.
+            Some("[RESULT WITHHELD") => Self::MayHaveRun,
+            _ => Self::Failed,
+        }
     }
 
     fn of(rejection: &RequestRejection) -> Self {
@@ -119,13 +129,7 @@ pub(super) fn report(
     if !is_error {
         return printed.map(|()| Exit::Done);
     }
-    let end = if text.starts_with("[APPROVAL NEEDED]") {
-        CallResultKind::Pending
-    } else if text.starts_with("[POLICY DENIED]") || text.starts_with("[LOCKED]") {
-        CallResultKind::Denied
-    } else {
-        CallResultKind::Failed
-    };
+    let end = CallResultKind::of_tool_error(&text);
     if end != CallResultKind::Pending && !listed.contains(&tool) {
         text = format!("{text}\n`{tool}` is not listed; {}", other_tools(tool, listed));
     }
@@ -152,5 +156,22 @@ fn text_of(result: &Value) -> String {
     match (Vec::from_iter(parts.map(shown)), result.get("structuredContent")) {
         (texts, Some(structured)) if texts.is_empty() => format!("{structured:#}"),
         (texts, _) => texts.join("\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CallResultKind;
+
+    #[test]
+    fn a_call_whose_result_is_withheld_has_not_failed() {
+        for (text, expected) in [
+            ("[RESULT WITHHELD] It has a secret.", CallResultKind::MayHaveRun),
+            ("[POLICY DENIED] Too much.", CallResultKind::Denied),
+            ("[APPROVAL NEEDED] Ask first.", CallResultKind::Pending),
+            ("No such file: [LOCKED]", CallResultKind::Failed),
+        ] {
+            assert_eq!(CallResultKind::of_tool_error(text), expected, "{text}");
+        }
     }
 }
