@@ -240,7 +240,8 @@ pub(crate) async fn pass(
                 let message = told.unwrap_or_else(|| data.to_vec());
                 return Ok(form(&exchange, reply, message.into()));
             }
-            let told = told.map(|told| sse::escape_extra_line_breaks(sse::with_data(&last, &told)));
+            let told = told.map(|told| sse::with_data(&last.raw, &told));
+            let told = told.map(sse::escape_extra_line_breaks);
             Ok(reply.body([before, told.unwrap_or(last.raw)].concat()))
         }
         Ok(ReceivedResponse::Stream { head, body }) => {

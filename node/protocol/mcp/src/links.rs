@@ -11,6 +11,8 @@ use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use tollbook_policy::scan;
+
 use crate::edit::elements;
 
 /// The fields of an object, with their keys as written. Any other value has none.
@@ -86,18 +88,25 @@ pub struct ResultLinks<'t> {
 
 /// A quick test: false if the message certainly has none of these URIs.
 pub fn may_have_any(message: &[u8]) -> bool {
-    // Each such key ends in `uri` or `template`, or has an escape.
-    static ENDS: LazyLock<[Finder<'_>; 4]> =
-        LazyLock::new(|| [r#"i""#, r#"I""#, r#"e""#, r#"E""#].map(Finder::new));
+    may_have_any_or(message, &[])
+}
+
+/// Like [`may_have_any`], but also true if the message has one of these names as a string.
+pub fn may_have_any_or(message: &[u8], names: &[&str]) -> bool {
+    // Each key of a URI ends in `uri` or `template`, or has an escape.
     static ESCAPE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r"\u00"));
-    let ends_key = |at: usize| {
-        let (key, rest) = message.split_at(at + 2);
+    let ends_wanted = |quote: usize| {
+        let (text, rest) = (message.split_at(quote).0, message.split_at(quote + 1).1);
         let ends = |end: &[u8]| {
-            key.split_at(key.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end)
+            text.split_at(text.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end)
         };
-        (ends(b"uri\"") || ends(b"template\"")) && rest.trim_ascii_start().starts_with(b":")
+        let is_named = |name: &&str| {
+            text.strip_suffix(name.as_bytes()).is_some_and(|before| before.ends_with(b"\""))
+        };
+        ((ends(b"uri") || ends(b"template")) && rest.trim_ascii_start().starts_with(b":"))
+            || names.iter().any(is_named)
     };
-    ENDS.iter().any(|end| end.find_iter(message).any(ends_key))
+    scan::quotes_without_backslash(message).any(ends_wanted)
         || ESCAPE.find_iter(message).any(|at| matches!(message.get(at + 4), Some(b'4'..=b'7')))
 }
 

@@ -130,7 +130,7 @@ pub fn filter_event<E: Into<ListEntry>>(
     Ok(match filter(parser, data, id, era, shows)? {
         ListReply::Error { .. } => ListReply::Error { bytes: event.raw.clone() },
         ListReply::Tools(page) => {
-            ListReply::Tools(Page { bytes: with_data(event, &page.bytes), ..page })
+            ListReply::Tools(Page { bytes: with_data(&event.raw, &page.bytes), ..page })
         }
     })
 }

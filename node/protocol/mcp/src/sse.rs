@@ -11,11 +11,18 @@
 
 use std::mem;
 
-use memchr::{memchr2, memchr2_iter, memchr3};
+use memchr::{memchr2, memchr2_iter};
 use thiserror::Error;
+
+use tollbook_policy::scan;
 
 /// U+FEFF in UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
+/// Room for the two line endings after an event's last line. Without it, they would make a large
+/// event move to a buffer of twice its size.
+const EVENT_END_BYTES: usize = 4;
+/// Room for the name, the ID and the syntax of most events.
+const USUAL_FIELDS_BYTES: usize = 128;
 
 /// A piece of a stream: an event with the blank line that ends it, or bytes between events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,6 +113,7 @@ impl Splitter {
         if self.event.raw.len() + bytes.len() > self.limit {
             return Err(SseError::EventTooLarge { limit: self.limit });
         }
+        self.event.raw.reserve(bytes.len() + EVENT_END_BYTES);
         self.event.raw.extend_from_slice(bytes);
         Ok(())
     }
@@ -171,10 +179,11 @@ pub fn escape_extra_line_breaks(raw: Vec<u8>) -> Vec<u8> {
         [0xe2, 0x80, 0xa9, ..] => Some((3, "\\u2029")),
         _ => None,
     };
-    let has_one = memchr2(0x0b, 0x0c, &raw).is_some()
-        || memchr3(0x1c, 0x1d, 0x1e, &raw).is_some()
-        || memchr2_iter(0xc2, 0xe2, &raw).any(|at| ends_lines(at).is_some());
-    if !has_one {
+    let candidates = scan::places(&raw, |block| {
+        let controls = scan::between(block, 0x0b, 0x0c) | scan::between(block, 0x1c, 0x1e);
+        controls | scan::equal(block, 0xc2) | scan::equal(block, 0xe2)
+    });
+    if candidates.filter_map(ends_lines).next().is_none() {
         return raw;
     }
     let mut out = Vec::with_capacity(raw.len());
@@ -225,13 +234,13 @@ pub fn frame(message: &[u8]) -> Vec<u8> {
     raw
 }
 
-/// Replaces the event's data and keeps its other lines. An event without data gets none.
+/// Replaces an event's data and keeps its other lines. An event without data gets none.
 ///
 /// All line endings become line feeds. Otherwise, removing a line between a carriage return and a
 /// line feed would merge two line endings into one, and the event would not end.
-pub fn with_data(event: &Event, message: &[u8]) -> Vec<u8> {
-    let mut raw = Vec::with_capacity(event.raw.len());
-    let mut rest = event.raw.as_slice();
+pub fn with_data(event: &[u8], message: &[u8]) -> Vec<u8> {
+    let mut raw = Vec::with_capacity(message.len() + USUAL_FIELDS_BYTES);
+    let mut rest = event;
     let mut is_written = false;
     while !rest.is_empty() {
         let (line, _, after) = split_line(rest);

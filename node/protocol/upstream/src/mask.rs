@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Response};
 use serde_json::Value;
 use url::Url;
+use wide::u8x32;
 use zeroize::Zeroizing;
 
 use crate::ReplyBody;
@@ -42,8 +43,9 @@ pub struct SecretMask {
     needles: Vec<Needle>,
     /// Whether a match can begin with this byte.
     begins: [bool; 256],
-    /// The first two bytes of each value. `None` if there are too many to compare with each block.
-    prefixes: Option<Vec<[u8; 2]>>,
+    /// The first two bytes of each value, each repeated to fill a block. `None` if there are too
+    /// many values to compare with each block.
+    prefixes: Option<Vec<[u8x32; 2]>>,
 }
 
 /// How the beginning of a text compares with a value.
@@ -71,8 +73,9 @@ impl SecretMask {
                 *begins = true;
             }
         }
-        let prefixes = (needles.len() <= PREFIXES_MAX)
-            .then(|| needles.iter().filter_map(|needle| needle.first_chunk().copied()).collect());
+        let prefixes = needles.iter().filter_map(|needle| needle.first_chunk());
+        let prefixes = prefixes.map(|prefix: &[u8; 2]| prefix.map(u8x32::splat));
+        let prefixes = (needles.len() <= PREFIXES_MAX).then(|| prefixes.collect());
         Some(Arc::new(Self { needles, begins, prefixes }))
     }
 
@@ -140,9 +143,9 @@ impl SecretMask {
         let nexts = text.get(1..).unwrap_or_default();
         let mut skipped = 0;
         for (block, nexts) in text.as_chunks().0.iter().zip(nexts.as_chunks().0) {
-            let candidates = candidates_in(block, nexts, prefixes);
-            if candidates != [0; BLOCK_BYTES] {
-                return skipped + candidates.iter().take_while(|it| **it == 0).count();
+            let candidates = candidates_in(u8x32::from_array(*block), u8x32::from_array(*nexts), prefixes);
+            if candidates != 0 {
+                return skipped + candidates.trailing_zeros() as usize;
             }
             skipped += BLOCK_BYTES;
         }
@@ -177,23 +180,19 @@ impl fmt::Debug for SecretMask {
     }
 }
 
-/// Has a 1 wherever a value with one of the prefixes may begin in a block, in any spelling. `nexts`
-/// has the byte after each. There is no branch, so that the compiler compares many bytes at once.
-fn candidates_in(
-    block: &[u8; BLOCK_BYTES],
-    nexts: &[u8; BLOCK_BYTES],
-    prefixes: &[[u8; 2]],
-) -> [u8; BLOCK_BYTES] {
-    let mut candidates = [0; BLOCK_BYTES];
+/// Has a bit wherever a value with one of the prefixes may begin in a block, in any spelling.
+/// `nexts` has the byte after each.
+#[inline(always)]
+fn candidates_in(block: u8x32, nexts: u8x32, prefixes: &[[u8x32; 2]]) -> u32 {
+    let is = |bytes: u8x32, byte| bytes.simd_eq(u8x32::splat(byte));
+    let (is_backslash, precedes_backslash) = (is(block, b'\\'), is(nexts, b'\\'));
+    let precedes_escape = precedes_backslash | is(nexts, b'%') | is(nexts, b'+');
+    let mut candidates = is(block, b'%') | (is_backslash & (precedes_backslash | is(nexts, b'u')));
     for &[first, second] in prefixes {
-        for ((candidate, &byte), &next) in candidates.iter_mut().zip(block).zip(nexts) {
-            let fits_second = (next == second) | (next == b'\\') | (next == b'%') | (next == b'+');
-            let escapes_first = (next == first) | (next == b'\\') | (next == b'u');
-            let is_escape = ((byte == b'\\') & escapes_first) | (byte == b'%');
-            *candidate |= u8::from(((byte == first) & fits_second) | is_escape);
-        }
+        candidates |= block.simd_eq(first) & (nexts.simd_eq(second) | precedes_escape);
+        candidates |= is_backslash & nexts.simd_eq(first);
     }
-    candidates
+    candidates.to_bitmask()
 }
 
 /// Whether the name of a header or a field says that it holds a secret.

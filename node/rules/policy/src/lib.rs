@@ -47,7 +47,7 @@ mod place;
 mod placeholder;
 mod replay;
 mod results;
-mod scan;
+pub mod scan;
 mod schema;
 mod stack;
 mod subschemas;

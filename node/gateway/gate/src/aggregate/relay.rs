@@ -1,17 +1,16 @@
 //! Rewrites one server's messages, so that a client of the aggregate endpoint can tell the servers
 //! apart.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use memchr::memmem::Finder;
 use smol_str::SmolStr;
 
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
-use tollbook_mcp::links::may_have_any;
+use tollbook_mcp::links::{may_have_any, may_have_any_or};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::names::{qualified_uri, split_uri};
 use tollbook_mcp::sse::{self, Event, Splitter};
@@ -113,7 +112,7 @@ impl PartRelay {
             Some(Err(_)) | None => None,
         };
         let edited = edited.map(|edits| {
-            sse::escape_extra_line_breaks(sse::with_data(&event, edits.finish().as_bytes()))
+            sse::escape_extra_line_breaks(sse::with_data(&event.raw, edits.finish().as_bytes()))
         });
         let raw = edited.unwrap_or(event.raw);
         if event.id.is_none() && self.merged.is_none() {
@@ -281,11 +280,7 @@ impl PartRelay {
 
     /// Whether a message may need rewriting. Most responses do not, and are not parsed again.
     fn may_change(&self, body: &[u8]) -> bool {
-        static KEYS: LazyLock<[Finder<'_>; 3]> =
-            LazyLock::new(|| [r#""error""#, r#""inputRequests""#, r#""method""#].map(Finder::new));
-        self.bridged.is_some()
-            || KEYS.iter().any(|key| key.find(body).is_some())
-            || may_have_any(body)
+        self.bridged.is_some() || may_have_any_or(body, &["error", "inputRequests", "method"])
     }
 }
 

@@ -41,7 +41,7 @@ impl Position {
     pub(crate) fn tell_in(&self, mut event: Event) -> Event {
         let told = event.data.as_deref().and_then(|data| self.tell(data));
         if let Some(response) = told {
-            event.raw = escape_extra_line_breaks(with_data(&event, &response));
+            event.raw = escape_extra_line_breaks(with_data(&event.raw, &response));
             event.data = Some(response);
         }
         event

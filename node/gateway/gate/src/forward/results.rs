@@ -5,7 +5,7 @@ use http::header::CONTENT_TYPE;
 
 use tollbook_mcp::inspect::ServerMessage;
 use tollbook_mcp::methods::is_task_notification;
-use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, with_data, without_comments};
+use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments};
 use tollbook_mcp::{Id, without_blocked_extensions};
 use tollbook_policy::Delivery;
 use tollbook_state::State;
@@ -47,10 +47,10 @@ impl Forwarded {
         };
         let is_event =
             answer.begun() || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
-        let mut event = is_event.then(|| only_event(&reply.body));
-        let came = match &mut event {
-            None => std::mem::take(&mut reply.body),
-            Some(Some(event)) => event.data.take().unwrap_or_default().into(),
+        let body = std::mem::take(&mut reply.body);
+        let (event, came) = match is_event.then(|| only_event(&body)) {
+            None => (None, body),
+            Some(Some(FinalEvent { raw, data })) => (Some(raw), data),
             Some(None) => {
                 return self.reply =
                     Err(Refusal::Unanswered(UpstreamFailure::unreadable("a malformed event")));
@@ -64,9 +64,9 @@ impl Forwarded {
             let task = self.outcome.handed.task;
             self.outcome.handed = IssuedHandles { task, ..IssuedHandles::default() };
         }
-        reply.body = match event.flatten() {
-            Some(event) if delivered.message == came => event.raw.into(),
-            Some(event) => escape_extra_line_breaks(with_data(&event, &delivered.message)).into(),
+        reply.body = match event {
+            Some(raw) if delivered.message == came => raw,
+            Some(raw) => escape_extra_line_breaks(with_data(&raw, &delivered.message)).into(),
             None => delivered.message,
         };
     }
@@ -108,15 +108,24 @@ pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Even
 
 pub(super) fn holding(mut event: Event, message: Vec<u8>) -> Event {
     if event.data.as_ref() != Some(&message) {
-        event.raw = escape_extra_line_breaks(with_data(&event, &message));
+        event.raw = escape_extra_line_breaks(with_data(&event.raw, &message));
         event.data = Some(message);
     }
     event
 }
 
-fn only_event(raw: &[u8]) -> Option<Event> {
-    let events = Splitter::new(usize::MAX).push(raw).ok()?;
-    events.into_iter().find(|event| event.data.is_some())
+/// The event that carries a call's response.
+struct FinalEvent {
+    raw: Bytes,
+    data: Bytes,
+}
+
+fn only_event(body: &Bytes) -> Option<FinalEvent> {
+    if let Some(data) = only_data(body) {
+        return Some(FinalEvent { raw: body.clone(), data: body.slice_ref(data) });
+    }
+    let mut events = Splitter::new(usize::MAX).push(body).ok()?.into_iter();
+    events.find_map(|event| Some(FinalEvent { data: event.data?.into(), raw: event.raw.into() }))
 }
 
 impl Exchange<'_> {

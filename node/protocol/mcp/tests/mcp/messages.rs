@@ -217,7 +217,7 @@ fn a_carriage_return_at_the_end_of_a_chunk_ends_its_line_at_once() {
 fn replacing_event_data_does_not_merge_line_endings() {
     for stream in ["data: 1\rdata: 2\n\n", "data: 1\nid: 7\rdata: 2\n\n"] {
         let events = Splitter::new(64).push(stream.as_bytes()).unwrap();
-        let raw = with_data(&events[0], b"3");
+        let raw = with_data(&events[0].raw, b"3");
         let again = Splitter::new(64).push(&raw).unwrap();
         assert_eq!(again.len(), 1, "{raw:?}");
         assert_eq!(again[0].data.as_deref(), Some(&b"3"[..]));

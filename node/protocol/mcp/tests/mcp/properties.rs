@@ -335,7 +335,7 @@ proptest! {
     ) {
         let events = split(&stream, &[]).map(|(events, _)| events).unwrap_or_default();
         for event in events.iter().filter(|event| event.data.is_some()) {
-            let (again, tail) = split(&with_data(event, message.as_bytes()), &[]).unwrap();
+            let (again, tail) = split(&with_data(&event.raw, message.as_bytes()), &[]).unwrap();
             prop_assert!(tail.is_empty());
             let again: Vec<&Event> = again.iter().filter(|e| e.data.is_some()).collect();
             prop_assert_eq!(again.len(), 1);
