@@ -4,9 +4,9 @@
 use wide::u8x32;
 
 /// The end of the loop over a block's matches is mispredicted, so larger blocks are faster.
-const BLOCK_BYTES: usize = 64;
+pub(crate) const BLOCK_BYTES: usize = 64;
 
-type Block = [u8; BLOCK_BYTES];
+pub(crate) type Block = [u8; BLOCK_BYTES];
 
 /// The offsets of the bytes that `class` marks, in order. `class` must not mark spaces, which are
 /// used as padding.
@@ -46,9 +46,10 @@ pub(crate) fn run_starts<const LENGTH: usize>(
 
 /// A bit for each byte that `class` marks.
 #[inline(always)]
-fn bits(block: &Block, class: impl Fn(u8x32) -> u8x32) -> u64 {
+pub(crate) fn bits(block: &Block, class: impl Fn(u8x32) -> u8x32) -> u64 {
     let halves = block.as_chunks().0.iter().rev();
-    halves.fold(0, |bits, half| bits << 32 | u64::from(class(u8x32::from_array(*half)).to_bitmask()))
+    halves
+        .fold(0, |bits, half| bits << 32 | u64::from(class(u8x32::from_array(*half)).to_bitmask()))
 }
 
 /// The offsets of the bits that `marks_of` returns for each block of the text.

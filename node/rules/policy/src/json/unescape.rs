@@ -2,13 +2,28 @@
 
 use alloc::string::String;
 use alloc::vec;
-use alloc::vec::Vec;
-use core::ops::Range;
 use core::str::Chars;
 
-use crate::scan;
+use crate::scan::{self, BLOCK_BYTES};
 
-const BLOCK_BYTES: usize = 32;
+/// A block, the second byte of an escape at its end, and a block after that escape.
+type Window = [u8; WINDOW_BYTES];
+const WINDOW_BYTES: usize = 2 * BLOCK_BYTES + 1;
+
+/// What a backslash and each byte stand for, or 0 if they are not a whole escape.
+#[expect(clippy::indexing_slicing, reason = "the compiler checks these indexes")]
+static SHORT_ESCAPES: [u8; 256] = {
+    let mut all = [0; 256];
+    all[b'"' as usize] = b'"';
+    all[b'\\' as usize] = b'\\';
+    all[b'/' as usize] = b'/';
+    all[b'b' as usize] = 0x08;
+    all[b'f' as usize] = 0x0c;
+    all[b'n' as usize] = b'\n';
+    all[b'r' as usize] = b'\r';
+    all[b't' as usize] = b'\t';
+    all
+};
 
 /// The decoded characters of a JSON string. A lone surrogate or a malformed escape yields U+FFFD,
 /// but the parser and the profile reject those first.
@@ -22,57 +37,52 @@ impl<'d> Unescaped<'d> {
         Self { rest: inner.chars() }
     }
 
-    /// All characters. JSON in a string has an escape every few bytes, so the pieces between them
-    /// are copied as whole blocks, which needs no call.
+    /// All characters.
     pub(crate) fn into_text(self) -> String {
-        let source = self.rest.as_str().as_bytes();
-        let mut text = vec![0; source.len() + BLOCK_BYTES];
-        let mut from = 0;
+        let mut rest = self.rest.as_str().as_bytes();
+        let mut text = vec![0; rest.len() + WINDOW_BYTES];
         let mut end = 0;
-        self.each_escape(|written, meaning| {
-            let piece = written.start - from;
-            let block = source.split_at(from).1.first_chunk::<BLOCK_BYTES>();
-            match block.zip(text.split_at_mut(end).1.first_chunk_mut()) {
-                Some((block, place)) if piece <= BLOCK_BYTES => *place = *block,
-                Some(_) | None => copy(&mut text, end, source.get(from..written.start)),
+        while !rest.is_empty() {
+            // Only the replacement of a malformed escape is longer than its source.
+            if text.len() < end + WINDOW_BYTES {
+                text.resize(end + WINDOW_BYTES, 0);
             }
-            end += piece;
-            match (u8::try_from(meaning), text.get_mut(end)) {
-                (Ok(ascii @ ..0x80), Some(place)) => *place = ascii,
-                _ => copy(&mut text, end, Some(meaning.encode_utf8(&mut [0; 4]).as_bytes())),
-            }
-            end += meaning.len_utf8();
-            from = written.end;
-        });
+            let place = text.split_at_mut(end).1.first_chunk_mut().expect("there is room");
+            let (read, written) = if rest.starts_with(b"\\") && short_escape(rest, 0).is_none() {
+                let source = self.rest.as_str();
+                let (meaning, length) = any_escape(source.split_at(source.len() - rest.len()).1);
+                (length, meaning.encode_utf8(place).len())
+            } else {
+                let (read, escapes) = match rest.first_chunk() {
+                    Some(window) => decode_block(window, place),
+                    None => decode_block(&padded(rest), place),
+                };
+                (read.min(rest.len()), read.min(rest.len()) - escapes)
+            };
+            rest = rest.split_at(read).1;
+            end += written;
+        }
         text.truncate(end);
-        text.extend_from_slice(source.split_at(from).1);
         String::from_utf8(text).expect("escapes begin and end between characters")
     }
 
     /// The decoded length in UTF-8 bytes.
     pub(crate) fn utf8_bytes(self) -> usize {
-        let mut bytes = self.source_left();
-        self.each_escape(|written, meaning| bytes = bytes + meaning.len_utf8() - written.len());
-        bytes
-    }
-
-    /// Calls `show` with the range and the character of each escape.
-    #[inline(always)]
-    fn each_escape(self, mut show: impl FnMut(Range<usize>, char)) {
         let (source, mut end) = (self.rest.as_str(), 0);
+        let mut bytes = source.len();
         for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
             // This backslash may be part of the previous escape.
             if at < end {
                 continue;
             }
-            let (meaning, length) = match source.as_bytes().get(at + 1) {
-                Some(b'"') => ('"', 2),
-                Some(b'n') => ('\n', 2),
-                Some(_) | None => any_escape(source.split_at(at).1),
+            let (meaning, length) = match short_escape(source.as_bytes(), at) {
+                Some(meaning) => (char::from(meaning), 2),
+                None => any_escape(source.split_at(at).1),
             };
             end = at + length;
-            show(at..end, meaning);
+            bytes = bytes + meaning.len_utf8() - length;
         }
+        bytes
     }
 
     /// Bytes of the source that were not read yet, escapes as written.
@@ -96,13 +106,52 @@ impl Iterator for Unescaped<'_> {
     }
 }
 
-/// Not inlined, or the compiler would merge the copy of a block with this one of any length.
-#[inline(never)]
-fn copy(text: &mut Vec<u8>, at: usize, bytes: Option<&[u8]>) {
-    let bytes = bytes.unwrap_or_default();
-    // Only the replacement of a malformed escape is longer than its source.
-    text.resize(text.len().max(at + bytes.len()), 0);
-    text.split_at_mut(at).1.split_at_mut(bytes.len()).0.copy_from_slice(bytes);
+/// Decodes a window's first block, up to any escape that is not short. Returns the number of bytes
+/// that it has read, and of the escapes among them.
+///
+/// JSON in a string has an escape every few bytes. Copying a whole block after each is faster than
+/// copying the right length, and the fixed sizes need no bounds checks.
+#[inline(always)]
+fn decode_block(source: &Window, text: &mut Window) -> (usize, usize) {
+    copy_block(source, text);
+    let mut backslashes =
+        source.first_chunk().map_or(0, |block| scan::bits(block, |half| scan::equal(half, b'\\')));
+    let (mut read, mut escapes) = (BLOCK_BYTES, 0);
+    while backslashes != 0 {
+        let at = backslashes.trailing_zeros() as usize;
+        let Some(meaning) = short_escape(source, at) else {
+            return (at, escapes);
+        };
+        if let Some((place, after)) =
+            text.split_at_mut(at.saturating_sub(escapes)).1.split_first_mut()
+        {
+            *place = meaning;
+            copy_block(source.split_at(at + 2).1, after);
+        }
+        // The escape's second byte may be a backslash too, or lie in the next block.
+        backslashes &= !(0b11 << at);
+        read = read.max(at + 2);
+        escapes += 1;
+    }
+    (read, escapes)
+}
+
+#[inline(always)]
+fn copy_block(source: &[u8], text: &mut [u8]) {
+    text.split_at_mut(BLOCK_BYTES).0.copy_from_slice(source.split_at(BLOCK_BYTES).0);
+}
+
+/// The end of a string, padded with spaces.
+fn padded(end: &[u8]) -> Window {
+    let mut window = [b' '; WINDOW_BYTES];
+    window.split_at_mut(end.len()).0.copy_from_slice(end);
+    window
+}
+
+/// The character of the escape at `at`, if that has two bytes.
+#[inline(always)]
+fn short_escape(text: &[u8], at: usize) -> Option<u8> {
+    SHORT_ESCAPES.get(usize::from(*text.get(at + 1)?)).copied().filter(|meaning| *meaning != 0)
 }
 
 /// The character and the length of the escape that a text begins with.
@@ -116,14 +165,11 @@ fn any_escape(text: &str) -> (char, usize) {
 #[inline(always)]
 fn escape(rest: &mut Chars<'_>) -> Result<char, EscapeFault> {
     match rest.next() {
-        Some(same @ ('"' | '\\' | '/')) => Ok(same),
-        Some('b') => Ok('\u{8}'),
-        Some('f') => Ok('\u{c}'),
-        Some('n') => Ok('\n'),
-        Some('r') => Ok('\r'),
-        Some('t') => Ok('\t'),
         Some('u') => unicode_escape(rest),
-        Some(_) | None => Err(EscapeFault::Malformed),
+        next => {
+            let meaning = next.and_then(|letter| SHORT_ESCAPES.get(letter as usize));
+            meaning.filter(|it| **it != 0).map(|it| char::from(*it)).ok_or(EscapeFault::Malformed)
+        }
     }
 }
 
@@ -195,4 +241,23 @@ pub(crate) fn push_quoted(json: &mut String, text: &str) {
     }
     json.push_str(text.get(from..).unwrap_or_default());
     json.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// The pieces include malformed escapes, lone surrogates and a last backslash.
+        #[test]
+        fn blocks_are_decoded_like_single_characters(
+            source in r#"(a{1,70}|é|\\["\\/bfnrt]|\\u00e9|\\ud83d|\\ude00|\\u1|\\){0,90}"#,
+        ) {
+            let expected = String::from_iter(Unescaped::new(&source));
+            prop_assert_eq!(Unescaped::new(&source).utf8_bytes(), expected.len());
+            prop_assert_eq!(Unescaped::new(&source).into_text(), expected);
+        }
+    }
 }
