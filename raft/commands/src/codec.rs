@@ -76,14 +76,13 @@ pub fn command_bytes(command: &Command) -> usize {
 pub fn encode_batch_of(place: BatchId, commands: &[Command], bytes: usize) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(bytes.saturating_add(BATCH_HEAD_BYTES_MAX));
     buffer.push(VERSION);
-    postcard::serialize_with_flavor(&(place, commands), BatchBuffer(buffer))
-        .expect("plain data of known length always encodes")
+    encode_after(buffer, &(place, commands))
 }
 
-/// The buffer of a batch that is being encoded.
-struct BatchBuffer(Vec<u8>);
+/// The buffer that a value is encoded into.
+struct EncodedBytes(Vec<u8>);
 
-impl Flavor for BatchBuffer {
+impl Flavor for EncodedBytes {
     type Output = Vec<u8>;
 
     #[inline]
@@ -153,7 +152,16 @@ pub fn take_row<'a>(bytes: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), CodecE
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_ROW_BYTES);
     bytes.push(VERSION);
-    postcard::to_extend(value, bytes).expect("plain data of known length always encodes")
+    encode_after(bytes, value)
+}
+
+/// Appends a value without a version byte.
+///
+/// # Panics
+/// Never: plain data of known length always encodes.
+pub fn encode_after<T: Serialize>(start: Vec<u8>, value: &T) -> Vec<u8> {
+    postcard::serialize_with_flavor(value, EncodedBytes(start))
+        .expect("plain data of known length always encodes")
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

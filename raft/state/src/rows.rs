@@ -93,7 +93,7 @@ use serde::{Deserialize, Serialize, Serializer};
 pub(crate) use self::groups::{KnownRow, ScimRow, TeamRow};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
-use crate::codec::{CodecError, decode, encode};
+use crate::codec::{CodecError, decode, encode, encode_after};
 use crate::command::GrantOption;
 use crate::command::{
     CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, LimitRow,
@@ -697,6 +697,9 @@ pub(crate) const MARK: u8 = b'*';
 pub(crate) const CHECK: u8 = b'?';
 pub(crate) const MANAGED: u8 = b'$';
 
+/// Room for most keys that contain names.
+const USUAL_KEY_BYTES: usize = 96;
+
 impl Row {
     /// The row's key in the store's column family for the state.
     pub(crate) fn key(&self) -> Vec<u8> {
@@ -707,8 +710,10 @@ impl Row {
             Self::Cluster => joined(CLUSTER, &[]),
             Self::Counted(id) => joined(COUNTED, &id.0),
             Self::Counter(key) => {
-                let start = joined(COUNTER, &key.end.0.to_be_bytes());
-                postcard::to_extend(key, start).expect("plain data of known length always encodes")
+                let mut start = Vec::with_capacity(USUAL_KEY_BYTES);
+                start.push(COUNTER);
+                start.extend_from_slice(&key.end.0.to_be_bytes());
+                encode_after(start, key)
             }
             Self::Credential(id) => joined(CREDENTIAL, &id.0),
             Self::DayKey(grant, day) => {

@@ -143,7 +143,8 @@ impl SecretMask {
         let nexts = text.get(1..).unwrap_or_default();
         let mut skipped = 0;
         for (block, nexts) in text.as_chunks().0.iter().zip(nexts.as_chunks().0) {
-            let candidates = candidates_in(u8x32::from_array(*block), u8x32::from_array(*nexts), prefixes);
+            let candidates =
+                candidates_in(u8x32::from_array(*block), u8x32::from_array(*nexts), prefixes);
             if candidates != 0 {
                 return skipped + candidates.trailing_zeros() as usize;
             }

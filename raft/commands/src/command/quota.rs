@@ -1,8 +1,7 @@
 //! Command types for quota counters: their keys and used amounts.
 
-use alloc::string::String;
-
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 use super::{GrantId, Micros, Scope, ServerId, Window};
 
@@ -11,10 +10,10 @@ use super::{GrantId, Micros, Scope, ServerId, Window};
 pub enum Account {
     Grant(GrantId),
     /// A policy by its name, so that an edit resets nothing.
-    Policy(String),
+    Policy(SmolStr),
     Server(ServerId),
     /// A user, across all their grants.
-    Owner(String),
+    Owner(SmolStr),
     /// A grant without an owner, in the owner scope. A separate variant cannot collide with a
     /// user's name.
     Ownerless(GrantId),
@@ -45,7 +44,7 @@ pub struct CounterKey {
     pub window: Window,
     pub account: Account,
     /// The counter's name in the policy's limits.
-    pub counter: String,
+    pub counter: SmolStr,
 }
 
 /// A counter and its used amount, which includes reservations.

@@ -335,7 +335,7 @@ impl State {
             Some(Bound::OpenPerGrant)
         } else if !self.has_room(Bound::Open, calls) {
             Some(Bound::Open)
-        } else if !self.has_room(Bound::Counters, tally.new_counters()) {
+        } else if !tally.has_room() {
             Some(Bound::Counters)
         } else {
             None

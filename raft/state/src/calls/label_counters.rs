@@ -284,7 +284,7 @@ impl State {
             Account::Owner(owner) if self.may_be_named(actor, owner) => {
                 return Err(CommandResult::NotDecided(ApprovalFailure::Owner));
             }
-            Account::Owner(owner) => owner.clone(),
+            Account::Owner(owner) => owner.as_str().into(),
             Account::Ownerless(grant) => text::grant(grant),
             Account::Grant(_) | Account::Policy(_) | Account::Server(_) => {
                 return Err(CommandResult::NotFound);

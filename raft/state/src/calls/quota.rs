@@ -5,6 +5,8 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
+use smol_str::SmolStr;
+
 use tollbook_audit::actions::AdminAction;
 use tollbook_audit::namespaces::Namespace;
 
@@ -184,7 +186,7 @@ impl<'a> PendingCharges<'a> {
     fn key(&self, limit: &LimitRow, policy: &Policy, namespace: Namespace<'_>) -> CounterKey {
         let account = match limit.scope {
             Scope::Grant => Account::Grant(self.grant.id),
-            Scope::Policy => Account::Policy(policy.name.clone()),
+            Scope::Policy => Account::Policy(SmolStr::new(&policy.name)),
             Scope::Server => Account::Server(self.grant.server),
             Scope::Owner => self.state.account_of(self.grant),
         };
@@ -194,7 +196,7 @@ impl<'a> PendingCharges<'a> {
             start: span.start,
             window: limit.window,
             account,
-            counter: namespace.counter(&limit.counter),
+            counter: namespace.counter(&limit.counter).into(),
         }
     }
 
@@ -204,12 +206,14 @@ impl<'a> PendingCharges<'a> {
         self.added.into_iter().filter(|(_, amount)| *amount > 0)
     }
 
-    /// The number of counters that charging this tally would create.
-    pub(crate) fn new_counters(&self) -> usize {
-        let new = |(key, amount): &(&CounterKey, &u64)| {
+    /// Whether the state has room for the counters that charging this tally would create.
+    pub(crate) fn has_room(&self) -> bool {
+        let is_new = |(key, amount): &(&CounterKey, &u64)| {
             **amount > 0 && !self.state.counters.contains_key(key)
         };
-        self.added.iter().filter(new).count()
+        let has_room = |counters| self.state.has_room(Bound::Counters, counters);
+        // The counters are looked up only near the limit.
+        has_room(self.added.len()) || has_room(self.added.iter().filter(is_new).count())
     }
 }
 

@@ -11,6 +11,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use smol_str::SmolStr;
+
 use tollbook_audit::fold_letter;
 
 use crate::State;
@@ -47,6 +49,12 @@ impl UserKey {
 impl From<UserKey> for String {
     fn from(key: UserKey) -> Self {
         key.0
+    }
+}
+
+impl From<UserKey> for SmolStr {
+    fn from(key: UserKey) -> Self {
+        key.0.into()
     }
 }
 
@@ -113,8 +121,8 @@ impl State {
     #[must_use]
     pub fn account_of(&self, grant: &Grant) -> Account {
         match &grant.owner {
-            Some(owner) if self.version() >= USER_KEYS => Account::Owner(UserKey::of(owner).0),
-            Some(owner) => Account::Owner(owner.clone()),
+            Some(owner) if self.version() >= USER_KEYS => Account::Owner(UserKey::of(owner).into()),
+            Some(owner) => Account::Owner(owner.into()),
             // All parts of a grant share one account, so data read from one server counts at the
             // others.
             None => Account::Ownerless(self.token_holder(grant).id),
@@ -188,7 +196,8 @@ impl State {
         let mut next = self.counters.first_key_value().map(|(key, _)| key);
         while let Some(first) = next {
             let from = |account: &Account| {
-                let key = CounterKey { account: account.clone(), counter: String::new(), ..*first };
+                let key =
+                    CounterKey { account: account.clone(), counter: SmolStr::default(), ..*first };
                 self.counters.range(key..).map(|(key, _)| key)
             };
             let is_own =
@@ -208,7 +217,7 @@ pub(crate) fn keyed(account: &Account) -> Option<Account> {
     let Account::Owner(name) = account else {
         return None;
     };
-    let key = UserKey::of(name).0;
+    let key = SmolStr::from(UserKey::of(name));
     (key != *name).then_some(Account::Owner(key))
 }
 

@@ -254,7 +254,7 @@ fn a_pending_change_does_not_apply_to_the_next_holder_of_a_name() {
     let (actor, user) = ("root".to_owned(), "cat".to_owned());
     let reset = ToolCommand::Review {
         actor: actor.clone(),
-        account: Account::Owner(user.clone()),
+        account: Account::Owner(user.as_str().into()),
         label: "pii".into(),
         reason: "reviewed".into(),
     };

@@ -4,7 +4,7 @@
 //! This loses nothing that a crash would keep: the state is durable only after a flush, which
 //! writes the pending rows first.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use rocksdb::WriteBatch;
 
@@ -13,7 +13,7 @@ use crate::error::EngineError;
 
 use super::{MARK, Rocks, STATE, options, row_key, store};
 
-/// A larger set would be slower to search, and its write would delay calls.
+/// The write of more rows would delay calls.
 const ROWS_MAX: usize = 512;
 /// Bytes of all changes since the last write, including those that were replaced.
 const BYTES_MAX: usize = 1 << 20;
@@ -22,7 +22,7 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct PendingRows {
     /// `None` deletes the row.
-    rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    rows: HashMap<Vec<u8>, Option<Vec<u8>>>,
     /// The mark of the newest entry. `None` if nothing is pending.
     mark: Option<Vec<u8>>,
     bytes: usize,
@@ -48,12 +48,16 @@ impl PendingRows {
 impl Rocks {
     /// Writes the rows and their mark atomically, and returns the size of the write.
     pub(super) fn write_rows(&self, pending: &mut PendingRows) -> Result<u64, EngineError> {
-        let PendingRows { rows, mark, .. } = std::mem::take(pending);
-        let Some(mark) = mark else {
+        let Some(mark) = pending.mark.take() else {
             return Ok(0);
         };
         let (family, mut batch, mut key) = (self.family(STATE), WriteBatch::default(), Vec::new());
         batch.put_cf(&family, [MARK], mark);
+        // The memtable inserts ascending keys faster.
+        let mut rows = Vec::from_iter(pending.rows.drain());
+        pending.rows.shrink_to(ROWS_MAX);
+        pending.bytes = 0;
+        rows.sort_unstable();
         for (row, value) in rows {
             row_key(&mut key, &row);
             match value {

@@ -5,7 +5,9 @@ use http::header::CONTENT_TYPE;
 
 use tollbook_mcp::inspect::ServerMessage;
 use tollbook_mcp::methods::is_task_notification;
-use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments};
+use tollbook_mcp::sse::{
+    Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments,
+};
 use tollbook_mcp::{Id, without_blocked_extensions};
 use tollbook_policy::Delivery;
 use tollbook_state::State;

@@ -328,7 +328,7 @@ impl Describer<'_> {
                 #[expect(clippy::wildcard_enum_match_arm, reason = "no other account has labels")]
                 let name = match account {
                     Account::Ownerless(grant) => self.grant_name(grant),
-                    Account::Owner(user) => user.clone(),
+                    Account::Owner(user) => user.to_string(),
                     _ => String::new(),
                 };
                 let details = vec![format!("{label}: reset to 0"), format!("reason: {reason}")];

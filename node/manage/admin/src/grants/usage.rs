@@ -81,7 +81,7 @@ fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
     for account in accounts_near_a_limit(state, now) {
         match account {
             Account::Grant(id) => grants.extend(state.grant(id)),
-            Account::Policy(name) => policies.extend([name]),
+            Account::Policy(name) => policies.extend([name.as_str()]),
             Account::Server(server) => grants.extend(state.grants_on(*server)),
             Account::Owner(name) => {
                 let later = state.grants_by_owner_from(UserKey::of(name));
@@ -98,9 +98,9 @@ fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
     }
     if !policies.is_empty() {
         grants.extend(
-            state
-                .grants()
-                .filter(|grant| grant.policy.as_ref().is_some_and(|name| policies.contains(name))),
+            state.grants().filter(|grant| {
+                grant.policy.as_deref().is_some_and(|name| policies.contains(name))
+            }),
         );
     }
     grants.retain(|grant| grant.revoked_at.is_none());
@@ -123,7 +123,7 @@ fn accounts_near_a_limit(state: &ClusterState, now: Micros) -> BTreeSet<&Account
     // Comparing with the lowest of all spares most counters the lookup by name.
     let floor = lowest.values().flat_map(BTreeMap::values).copied().min().unwrap_or_default();
     let near = state.counters().filter(|(key, used)| {
-        let max = || lowest.get(&key.window)?.get(&key.counter);
+        let max = || lowest.get(&key.window)?.get(key.counter.as_str());
         is_near(*used, floor) && now < key.end && max().is_some_and(|max| is_near(*used, *max))
     });
     near.map(|(key, _)| &key.account).collect()

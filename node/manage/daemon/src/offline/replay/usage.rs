@@ -269,7 +269,7 @@ impl StateReplay<'_> {
         let account = match (&*reserved.scope, &intent.owner) {
             ("grant", _) => Account::Grant(grant),
             ("policy", _) => Account::Policy(
-                guardrail_in(&reserved.counter).unwrap_or(&intent.policy.as_ref()?.name).to_owned(),
+                guardrail_in(&reserved.counter).unwrap_or(&intent.policy.as_ref()?.name).into(),
             ),
             ("server", _) => Account::Server(server_id(&intent.server)?),
             ("owner", Some(owner)) => Account::Owner(UserKey::of(owner).into()),
@@ -287,6 +287,6 @@ impl StateReplay<'_> {
             _ => return None,
         };
         let windows::Span { start, end } = windows::span(window, Micros(reserved.window_start));
-        Some(CounterKey { end, start, window, account, counter: reserved.counter.clone() })
+        Some(CounterKey { end, start, window, account, counter: reserved.counter.as_str().into() })
     }
 }
