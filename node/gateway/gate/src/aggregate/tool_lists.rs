@@ -78,7 +78,7 @@ fn own_list(
     }
     let caller = Some((
         part.grant.id,
-        Sha256::new_with_prefix("session:").chain_update(&session.upstream_id).finalize().into(),
+        Sha256::new_with_prefix("session:").chain_update(&*session.upstream_id).finalize().into(),
     ));
     Some((CatalogKey { caller, ..shared }, (session, opened.version.clone())))
 }

@@ -313,7 +313,7 @@ impl<'a> Exchange<'a> {
             session.add_to(&mut headers);
             if !headers.contains_key(PROTOCOL_VERSION)
                 && !session.protocol.is_empty()
-                && let Ok(protocol) = HeaderValue::try_from(&session.protocol)
+                && let Ok(protocol) = HeaderValue::try_from(&*session.protocol)
             {
                 headers.insert(PROTOCOL_VERSION, protocol);
             }

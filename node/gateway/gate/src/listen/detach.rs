@@ -2,10 +2,10 @@
 //! task, which saves a spawn and a channel. Its execution and its audit records must not depend on
 //! the client, so it moves to its own task if the client disconnects or the response starts early.
 
-use std::future::Future;
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll, ready};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, CatchUnwind};
@@ -20,16 +20,10 @@ struct RunningCall<'t> {
     tasks: &'t TaskTracker,
 }
 
-impl Future for RunningCall<'_> {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(call) = &mut self.call {
-            // A panic ends only this call, not the connection, and drops the call's resources.
-            drop(ready!(call.poll_unpin(context)));
-            self.call = None;
-        }
-        Poll::Ready(())
+impl RunningCall<'_> {
+    fn advance(&mut self, context: &mut Context<'_>) {
+        // A panic ends only this call, not the connection, and drops the call's resources.
+        self.call.take_if(|call| call.poll_unpin(context).is_ready());
     }
 }
 
@@ -49,17 +43,28 @@ pub(super) async fn carry(
     pending: Pending,
 ) -> Option<Response<AnswerBody>> {
     let call = Some(AssertUnwindSafe(call).catch_unwind());
-    let carried = RunningCall { call, tasks };
+    let mut carried = RunningCall { call, tasks };
     let mut response = pin!(pending.response());
-    tokio::select! {
-        biased;
-        () = carried => response.await,
-        begun = &mut response => begun,
-    }
+    poll_fn(|context| {
+        // The response is polled after the call anyway. If the call woke it, the whole connection
+        // would be polled once more for nothing.
+        if let ready @ Poll::Ready(_) =
+            response.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        {
+            return ready;
+        }
+        carried.advance(context);
+        response.as_mut().poll(context)
+    })
+    .await
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::Wake;
+
     use http::StatusCode;
     use tokio::sync::oneshot;
 
@@ -82,6 +87,30 @@ mod tests {
         }
         drop(ran.0);
         assert_eq!(end.1.await, Ok("recorded"));
+    }
+
+    #[test]
+    fn a_call_that_responds_does_not_wake_its_own_connection() {
+        struct Wakes(AtomicUsize);
+        impl Wake for Wakes {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let (tasks, wakes) = (TaskTracker::new(), Arc::new(Wakes(AtomicUsize::new(0))));
+        let waker = Waker::from(Arc::clone(&wakes));
+        let mut context = Context::from_waker(&waker);
+        let (record, recorded) = oneshot::channel::<()>();
+        let (answer, pending) = ResponseSender::pair();
+        let call = Box::pin(async move {
+            drop(recorded.await);
+            answer.finish(Reply::empty(StatusCode::OK)).await;
+        });
+        let mut carried = pin!(carry(&tasks, call, pending));
+        assert!(carried.as_mut().poll(&mut context).is_pending());
+        drop(record);
+        assert!(matches!(carried.poll(&mut context), Poll::Ready(Some(_))));
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 1, "only the record wakes it");
     }
 
     #[tokio::test]

@@ -49,7 +49,7 @@ impl ClientHello {
 
     /// Stands in for the conversation of a client that names none.
     pub(crate) fn conversation(&self) -> Option<String> {
-        Some(format!("session-{}", hex(&self.id?)))
+        Some(["session-", &hex(&self.id?)].concat())
     }
 
     /// The `params` of an `initialize` like the client's own.

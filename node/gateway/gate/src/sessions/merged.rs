@@ -225,7 +225,7 @@ impl SessionTable {
     fn update_rank(&mut self, session: &ClientSession) -> bool {
         let activity = session.state.lock().activity();
         let all = self.by_grant.get_mut(&session.grant);
-        let stored = all.and_then(|all| all.get_mut(&session.own.upstream_id));
+        let stored = all.and_then(|all| all.get_mut(&*session.own.upstream_id));
         let Some(stored) = stored.filter(|stored| stored.rank.0 != activity) else {
             return false;
         };
@@ -262,7 +262,7 @@ impl SessionTable {
 
     fn remove(&mut self, session: &ClientSession) {
         if let Some(all) = self.by_grant.get_mut(&session.grant)
-            && let Some(stored) = all.remove(&session.own.upstream_id)
+            && let Some(stored) = all.remove(&*session.own.upstream_id)
         {
             self.by_activity.remove(&stored.rank);
             self.greetings_bytes -= stored.session.greeting.len();
@@ -315,7 +315,7 @@ impl MergedSessions {
         table.by_activity.insert(rank, Arc::clone(&session));
         let stored = RankedSession { session: Arc::clone(&session), rank };
         let own = table.by_grant.entry(session.grant).or_default();
-        own.insert(session.own.upstream_id.clone(), stored);
+        own.insert(session.own.upstream_id.to_string(), stored);
         session
     }
 

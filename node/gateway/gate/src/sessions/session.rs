@@ -19,6 +19,7 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use http::header::{COOKIE, HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use smol_str::SmolStr;
 
 use tollbook_state::command::{GrantId, ServerId};
 use tollbook_tokens::client_token::ClientTokenKey;
@@ -63,9 +64,9 @@ impl std::fmt::Debug for SessionKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Session {
     /// The upstream server's own session ID.
-    pub(crate) upstream_id: String,
+    pub(crate) upstream_id: SmolStr,
     /// The protocol version that client and upstream agreed on.
-    pub(crate) protocol: String,
+    pub(crate) protocol: SmolStr,
     /// The node that owns the session. `None` if any node can serve it.
     pub(crate) owner: Option<u32>,
     /// The `Cookie` header for the cookies that the server set when it opened the session.
@@ -89,7 +90,12 @@ impl From<Option<Session>> for PresentedSession {
 
 impl Session {
     /// A session without cookies.
-    pub(crate) fn new(upstream_id: String, protocol: String, owner: Option<u32>) -> Self {
+    pub(crate) fn new(
+        upstream_id: impl Into<SmolStr>,
+        protocol: impl Into<SmolStr>,
+        owner: Option<u32>,
+    ) -> Self {
+        let (upstream_id, protocol) = (upstream_id.into(), protocol.into());
         let digest = Sha256::new()
             .chain_update(b"tollbook session id v1\0")
             .chain_update(upstream_id.as_bytes())
@@ -105,7 +111,7 @@ impl Session {
 
     /// Adds the headers that lead a request to this session.
     pub(crate) fn add_to(&self, headers: &mut HeaderMap) {
-        if let Ok(id) = HeaderValue::try_from(&self.upstream_id) {
+        if let Ok(id) = HeaderValue::try_from(&*self.upstream_id) {
             headers.insert(SESSION_ID, id);
         }
         if let Some(cookies) = &self.cookies {
@@ -280,6 +286,6 @@ mod tests {
     fn the_sealed_form_is_visible_ascii_and_hides_the_id() {
         let (_key, session, text) = sealed();
         assert!(text.bytes().all(|b| b.is_ascii_graphic()));
-        assert!(!text.contains(&session.upstream_id));
+        assert!(!text.contains(&*session.upstream_id));
     }
 }

@@ -60,7 +60,7 @@ impl Exchange<'_> {
         headers.insert(ACCEPT, BOTH_FORMS);
         if let Some(session) = self.session() {
             session.add_to(&mut headers);
-            if let Ok(protocol) = HeaderValue::try_from(&session.protocol) {
+            if let Ok(protocol) = HeaderValue::try_from(&*session.protocol) {
                 headers.insert(PROTOCOL_VERSION, protocol);
             }
         }
