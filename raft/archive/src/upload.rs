@@ -21,10 +21,10 @@ use tollbook_audit::{Micros, layout as local};
 use tollbook_state::codec;
 
 pub use self::day_keys::{DayKeyChanges, DayKeyWriter, StateRows};
-use self::payloads::{PayloadBuffers, PayloadPosition};
+use self::payloads::PayloadPosition;
 pub use self::points::PointWriter;
 use crate::archive::{Archive, FrameEnd};
-use crate::compression::compress;
+use crate::compression::compress_into;
 use crate::error::{ArchiveError, ObjectFault};
 use crate::layout::{ArchivedFile, FileKind, NOTE, PART_BYTES_MAX, edge_name};
 use crate::store::StoreUse;
@@ -81,13 +81,28 @@ impl RecordPosition {
     }
 }
 
+/// The memory of one part, which is kept while uploads have such parts. New memory would cost more
+/// in page faults than the upload does.
+#[derive(Default)]
+struct PartBuffers {
+    bytes: Vec<u8>,
+    compressed: Vec<u8>,
+}
+
+impl std::fmt::Debug for PartBuffers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PartBuffers").finish_non_exhaustive()
+    }
+}
+
 /// Continues an archive. After an error, open a new one.
 #[derive(Debug)]
 pub struct Uploader {
     archive: Archive,
     records: Option<RecordPosition>,
     payloads: Option<PayloadPosition>,
-    payload_buffers: PayloadBuffers,
+    record_buffers: PartBuffers,
+    payload_buffers: PartBuffers,
     /// The size of the last checkpoint that this uploader has stored.
     checkpoint: u64,
     /// The last segment whose trust file this uploader has stored.
@@ -118,10 +133,6 @@ impl Archive {
     pub fn size(&self) -> Result<u64, ArchiveError> {
         Ok(self.record_position()?.map_or(0, |at| at.end.next))
     }
-
-    fn create_part(&self, key: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
-        self.create(key, &compress(bytes)?)?.then_some(()).ok_or(ArchiveError::OtherWriter)
-    }
 }
 
 impl Uploader {
@@ -132,7 +143,8 @@ impl Uploader {
             records: archive.record_position()?,
             archive,
             payloads: None,
-            payload_buffers: PayloadBuffers::default(),
+            record_buffers: PartBuffers::default(),
+            payload_buffers: PartBuffers::default(),
             checkpoint: 0,
             trusted: None,
             beginning: 0,
@@ -204,6 +216,9 @@ impl Uploader {
         let continued = self.records.filter(|at| at.end.next >= first);
         let mut at = continued.unwrap_or_else(|| RecordPosition::start_of(first, None));
         at.check_against(&log, size, first)?;
+        if at.end.next >= size {
+            self.record_buffers = PartBuffers::default();
+        }
         while at.end.next < size {
             if !(source.goes_on)() {
                 return Err(ArchiveError::Stopped);
@@ -218,18 +233,22 @@ impl Uploader {
     }
 
     fn upload_part(
-        &self,
+        &mut self,
         log: &Path,
         at: RecordPosition,
         size: u64,
     ) -> Result<RecordPosition, ArchiveError> {
         let path = at.path(log);
-        let mut bytes = read_from(&path, at.offset).map_err(ArchiveError::at(&path))?;
-        bytes.truncate(whole_frames(&bytes, size));
-        let end = FrameEnd::after(Some(at.end), &bytes);
+        let PartBuffers { bytes, compressed } = &mut self.record_buffers;
+        read_into(bytes, &path, at.offset).map_err(ArchiveError::at(&path))?;
+        bytes.truncate(whole_frames(bytes, size));
+        let end = FrameEnd::after(Some(at.end), bytes);
         let end = end.ok_or(ArchiveError::LocalRecord(at.end.next))?;
         let key = ArchivedFile::Segment(at.segment).part_key(&self.archive.log, at.offset);
-        self.archive.create_part(&key, &bytes)?;
+        compress_into(bytes, compressed)?;
+        if !self.archive.create(&key, compressed)? {
+            return Err(ArchiveError::OtherWriter);
+        }
         Ok(RecordPosition { segment: at.segment, offset: at.offset + bytes.len() as u64, end })
     }
 }
@@ -246,13 +265,14 @@ fn newest_checkpoint(log: &Path) -> Result<Option<(Vec<u8>, u64)>, ArchiveError>
     Ok(Some((note, size)))
 }
 
-fn read_from(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
+/// Replaces `bytes` with at most one part of a file.
+fn read_into(bytes: &mut Vec<u8>, path: &Path, offset: u64) -> io::Result<()> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len().saturating_sub(offset).min(PART_BYTES_MAX);
-    let mut bytes = Vec::with_capacity(usize::try_from(length).unwrap_or(0));
+    bytes.clear();
+    bytes.reserve_exact(usize::try_from(length).unwrap_or(0));
     file.seek(SeekFrom::Start(offset))?;
-    file.take(length).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    file.take(length).read_to_end(bytes).map(drop)
 }
 
 /// The length of the whole frames at the start of `bytes` that have only records below `size`.

@@ -7,7 +7,7 @@ use tollbook_audit::payload::{
     PayloadFiles, PayloadRef, expired_before, payload_files, reference_in,
 };
 
-use super::{UploadSource, Uploader};
+use super::{PartBuffers, UploadSource, Uploader};
 use crate::archive::Archive;
 use crate::compression::compress_into;
 use crate::error::ArchiveError;
@@ -31,20 +31,6 @@ pub(super) struct PayloadPosition {
     waits: u32,
     /// The expiry mark up to which the archive's payloads were deleted.
     deleted_before: u64,
-}
-
-/// The memory of one part, which is kept while uploads have payloads. New memory would cost more in
-/// page faults than the upload does.
-#[derive(Default)]
-pub(super) struct PayloadBuffers {
-    bytes: Vec<u8>,
-    compressed: Vec<u8>,
-}
-
-impl std::fmt::Debug for PayloadBuffers {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PayloadBuffers").finish_non_exhaustive()
-    }
 }
 
 impl Archive {
@@ -136,7 +122,7 @@ impl Uploader {
         source: &UploadSource<'_>,
     ) -> Result<Option<u64>, ArchiveError> {
         let at = self.payloads.map_or_else(|| self.archive.payload_position(), Ok)?;
-        let PayloadBuffers { bytes, compressed } = std::mem::take(&mut self.payload_buffers);
+        let PartBuffers { bytes, compressed } = std::mem::take(&mut self.payload_buffers);
         let mut pending =
             PendingPayloads { archive: &self.archive, source, at, bytes, compressed, newest: 0 };
         let local = dir::segments(source.data).map_err(ArchiveError::at(source.data))?;
@@ -163,7 +149,7 @@ impl Uploader {
         self.payloads = Some(pending.at);
         if pending.newest > 0 {
             let PendingPayloads { bytes, compressed, .. } = pending;
-            self.payload_buffers = PayloadBuffers { bytes, compressed };
+            self.payload_buffers = PartBuffers { bytes, compressed };
         }
         Ok(damaged)
     }
