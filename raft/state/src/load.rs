@@ -116,15 +116,15 @@ impl State {
         let Some(before) = self.written else {
             return;
         };
-        let mut input = Vec::with_capacity(USUAL_WRITES_BYTES);
+        // An empty value can stand for a deletion, because every stored value has a version byte.
+        let parts =
+            writes.iter().flat_map(|(key, value)| [key, value.as_deref().unwrap_or_default()]);
+        let sizes = parts.clone().map(|part| part.len().saturating_add(size_of::<u64>()));
+        let mut input = Vec::with_capacity(sizes.fold(before.len(), usize::saturating_add));
         input.extend_from_slice(&before);
-        for (key, value) in &*writes {
-            // An empty value can stand for a deletion, because every stored value has a version
-            // byte.
-            for part in [key, value.as_deref().unwrap_or_default()] {
-                input.extend_from_slice(&length_prefix(part));
-                input.extend_from_slice(part);
-            }
+        for part in parts {
+            input.extend_from_slice(&length_prefix(part));
+            input.extend_from_slice(part);
         }
         self.written = Some(tollbook_audit::sha256(&[&input]));
         writes.push((Row::Written.key(), self.value(&Row::Written)));
@@ -654,10 +654,7 @@ pub fn digest_of_objects<'a>(objects: impl Iterator<Item = [&'a str; 3]>) -> [u8
     hash.finalize().into()
 }
 
-/// Hashes `part` with a length prefix, so that different lists of parts never give the same bytes.
-/// Room for the rows that an entry with a few calls writes.
-const USUAL_WRITES_BYTES: usize = 4 << 10;
-
+/// Precedes a part that is hashed, so that different lists of parts never give the same bytes.
 fn length_prefix(part: &[u8]) -> [u8; 8] {
     u64::try_from(part.len()).expect("a length fits 64 bits").to_be_bytes()
 }

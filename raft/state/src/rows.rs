@@ -697,9 +697,6 @@ pub(crate) const MARK: u8 = b'*';
 pub(crate) const CHECK: u8 = b'?';
 pub(crate) const MANAGED: u8 = b'$';
 
-/// Room for most keys that contain names.
-const USUAL_KEY_BYTES: usize = 96;
-
 impl Row {
     /// The row's key in the store's column family for the state.
     pub(crate) fn key(&self) -> Vec<u8> {
@@ -709,12 +706,7 @@ impl Row {
             Self::Census => joined(CENSUS, &[]),
             Self::Cluster => joined(CLUSTER, &[]),
             Self::Counted(id) => joined(COUNTED, &id.0),
-            Self::Counter(key) => {
-                let mut start = Vec::with_capacity(USUAL_KEY_BYTES);
-                start.push(COUNTER);
-                start.extend_from_slice(&key.end.0.to_be_bytes());
-                encode_after(start, key)
-            }
+            Self::Counter(key) => with_names(COUNTER, &key.end.0.to_be_bytes(), key),
             Self::Credential(id) => joined(CREDENTIAL, &id.0),
             Self::DayKey(grant, day) => {
                 let mut key = joined(DAY_KEY, &grant.0);
@@ -790,6 +782,15 @@ fn joined(prefix: u8, rest: &[u8]) -> Vec<u8> {
     key.push(prefix);
     key.extend_from_slice(rest);
     key
+}
+
+/// A key that ends with an encoded value.
+fn with_names(prefix: u8, fixed: &[u8], names: &impl Serialize) -> Vec<u8> {
+    const USUAL_KEY_BYTES: usize = 128;
+    let mut key = Vec::with_capacity(USUAL_KEY_BYTES);
+    key.push(prefix);
+    key.extend_from_slice(fixed);
+    encode_after(key, names)
 }
 
 #[cfg(test)]

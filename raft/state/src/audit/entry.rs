@@ -122,7 +122,7 @@ impl State {
         };
         // Large enough for a usual record, so that it is not moved while it grows.
         let is_intent = matches!(record, Record::Intent(_));
-        let mut bytes = Vec::with_capacity(if is_intent { 1536 } else { 384 });
+        let mut bytes = Vec::with_capacity(if is_intent { 2048 } else { 512 });
         record.encode(&common, &mut bytes);
         entry.pending.push(bytes);
         index

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::joined;
+use super::{joined, with_names};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::ValueHash;
 use crate::command::{
@@ -212,9 +212,7 @@ impl ToolRow {
             Self::RoleTerms(user) => joined(ROLE_TERMS, user.as_bytes()),
             Self::Request(id) => joined(REQUEST, id.as_bytes()),
             Self::Staff(user) => joined(STAFF, user.as_bytes()),
-            Self::Sums(account) => {
-                postcard::to_extend(account, joined(SUMS, &[])).expect("plain data always encodes")
-            }
+            Self::Sums(account) => with_names(SUMS, &[], account),
             Self::Task(grant, handle) => [&[TASK][..], &grant.0, &handle.0].concat(),
             Self::TaskPolicy(digest) => joined(TASK_POLICY, &digest.0),
             Self::Tool(server, name) => [&[TOOL][..], &server.0, name.as_bytes()].concat(),
