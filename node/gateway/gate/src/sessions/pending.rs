@@ -87,9 +87,16 @@ impl<T: Clone> RecentRequests<T> {
         T: Default,
     {
         let mut open = self.open.lock();
-        let known = open.known.get(&key).map(|(_, known)| known.clone()).unwrap_or_default();
-        self.insert(&mut open, key, known.clone());
-        known
+        let OpenQuestions { next, by_age, known } = &mut *open;
+        if let Some((age, value)) = known.get_mut(&key) {
+            by_age.remove(&std::mem::replace(age, *next));
+            by_age.insert(*next, key);
+            *next = next.wrapping_add(1);
+            return value.clone();
+        }
+        let value = T::default();
+        self.insert(&mut open, key, value.clone());
+        value
     }
 
     /// Returns a request's value without removing it.
@@ -103,14 +110,22 @@ impl<T: Clone> RecentRequests<T> {
 mod tests {
     use super::*;
 
+    fn key(id: &str) -> RequestKey {
+        RequestKey { grant: GrantId(*b"abcdefghijkl"), session: [7; 16], id: id.into() }
+    }
+
+    #[test]
+    fn a_renewed_request_keeps_its_value_and_is_evicted_last() {
+        let held = RecentRequests::up_to(2);
+        held.put(key("a"), 1);
+        held.put(key("b"), 2);
+        assert_eq!((held.renew(key("a")), held.renew(key("c"))), (1, 0));
+        assert_eq!((held.find(&key("a")), held.find(&key("b"))), (Some(1), None));
+    }
+
     #[test]
     fn the_oldest_request_is_evicted_first_and_each_is_taken_once() {
         let asked = RecentRequests::up_to(2);
-        let key = |id: &str| RequestKey {
-            grant: GrantId(*b"abcdefghijkl"),
-            session: [7; 16],
-            id: id.into(),
-        };
         for id in ["a", "b", "a", "c"] {
             asked.put(key(id), id);
         }
