@@ -185,7 +185,7 @@ fn counters(grant: GrantId, part: u64) -> Command {
             start: Micros(FAR - 1),
             window: Window::Month,
             account: Account::Grant(grant),
-            counter: format!("counter-{number}"),
+            counter: format!("counter-{number}").into(),
         },
         used: 1,
     };

@@ -23,7 +23,7 @@ fn rows_keep_the_order_in_which_writes_are_hashed() {
     let (handle, sign_in, credential) = (Handle([0; 16]), SignInId([0; 12]), CredentialId([0; 16]));
     let (name, time, account) = (String::new, Micros(0), || Account::Grant(grant));
     let counter = CounterKey {
-        end: time, start: time, window: Window::Day, account: account(), counter: name(),
+        end: time, start: time, window: Window::Day, account: account(), counter: name().into(),
     };
     let proof = UsedProof { until: time, hash: [0; 16] };
     let rows = [
