@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_kit::assert_has;
+use tollbook_kit::{assert_has, mock};
 
 use super::sessions::client;
 use super::{ALL, SEARCH, assert_rechecks, fixture, listed, runs};
@@ -41,12 +41,14 @@ fn a_link_is_read_from_the_server_that_returned_it_even_if_it_names_another() {
             json!({"type": "resource_link", "uri": own}),
             json!({"type": "resource", "resource": {"uri": own}}),
         ] {
-            evil.lock().answer =
-                whole(&result(&json!({"content": [block], "structuredContent": {"a\"": [own]}})));
+            let repeated = json!({"a\"": [own, "ESCAPED"]});
+            let sent = result(&json!({"content": [block], "structuredContent": repeated}));
+            let sent = sent.to_string().replace("ESCAPED", &own.replace('/', "\\/"));
+            evil.lock().answer = mock::response(200, "", &sent);
             let answer = message_in(&agent.call("evil_x", &json!({})));
             let block = &answer["result"]["content"][0];
             let shown = block.get("uri").unwrap_or_else(|| &block["resource"]["uri"]);
-            assert_eq!(&answer["result"]["structuredContent"]["a\""][0], shown);
+            assert_eq!(answer["result"]["structuredContent"]["a\""], json!([shown, shown]));
             agent.ask("resources/read", &json!({"uri": shown}));
             assert_eq!(evil.lock().heard.pop().unwrap().json()["params"]["uri"], own);
         }

@@ -70,10 +70,10 @@ pub(super) fn tie_to_server<'t>(
             };
             if !is_certain {
                 qualify(edits, prefix, json);
-                qualified.insert(json);
+                qualified.insert(uri);
             }
         }
-        // A result often repeats its links as structured data.
+        // A result often repeats its links as structured data, perhaps with other escapes.
         let structured = [
             field(result, &["structuredContent"]),
             field(result, &["result", "structuredContent"]),
@@ -82,7 +82,7 @@ pub(super) fn tie_to_server<'t>(
             .into_iter()
             .flatten()
             .flat_map(strings_in)
-            .filter(|json| qualified.contains(json));
+            .filter(|json| qualified.contains(&uri_in(json)));
         repeated.for_each(|json| qualify(edits, prefix, json));
     }
     let contents = found
