@@ -9,7 +9,7 @@ use tollbook_kit::{Node, assert_has, eventually, http, stdout};
 use super::{Archiving, is_part};
 use crate::oauth::fixture::listener;
 
-const SSO_LISTENER: &str = "\n[people]\nlisten = \"127.0.0.1:0\"\n";
+pub(super) const SSO_LISTENER: &str = "\n[people]\nlisten = \"127.0.0.1:0\"\n";
 const CANARIES: [&str; 5] =
     ["Zk9InQuery77", "Zk9InPath77", "Zk9InDestination77", "Zk9FamilyName", "Zk9ExternalId"];
 

@@ -4,9 +4,11 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use tollbook_kit::{Node, assert_has, eventually, mock};
+use tollbook_kit::{Node, assert_has, eventually, http, mock};
 
 use super::Archiving;
+use super::private::SSO_LISTENER;
+use crate::oauth::fixture::listener;
 use crate::tools::fixture::tool;
 
 impl Archiving {
@@ -62,6 +64,27 @@ fn each_change_is_listed_with_a_lock_of_its_own() {
         node.json(&["lock", "remove", words.split(' ').nth_back(1).unwrap()]);
     }
     assert!(is_allowed(&agent.call("pay", &json!({}))));
+}
+
+#[test]
+fn a_suspended_user_stays_locked_when_the_locks_on_all_calls_are_removed() {
+    let mut it = Archiving::with(1, SSO_LISTENER);
+    let bystander = it.fixture.granted("bob --server s --policy s --user bob");
+    it.fixture.run("scim enable", 0);
+    let token = it.fixture.json("scim token")["token"].as_str().unwrap().to_owned();
+    let headers =
+        format!("Authorization: Bearer {token}\r\nContent-Type: application/scim+json\r\n");
+    it.lose_node_after(|it| {
+        let users = format!("{}/scim/v2/Users", listener(&it.fixture.nodes[0]));
+        http::send("POST", &users, &headers, r#"{"userName": "ann", "active": false}"#);
+    });
+    let (node, missing) = unlocked(&it);
+    for change in missing.as_array().unwrap().iter().filter(|it| it["action"] != "suspension_add") {
+        let words = change["disabled"].as_str().unwrap();
+        node.json(&["lock", "remove", words.split(' ').nth_back(1).unwrap()]);
+    }
+    eventually(|| is_allowed(&bystander.at(&node).call("pay", &json!({}))).then_some(()));
+    assert_has(&it.agent.at(&node).call("pay", &json!({})), "[LOCKED]");
 }
 
 #[test]

@@ -55,6 +55,9 @@ impl StateReplay<'_> {
         }
         if OF_A_SERVER.contains(&change.object) {
             target.server = server_id(&change.target);
+        } else if action == AdminAction::SuspensionAdd {
+            // Only the identity provider can repeat it, so its lock must not hold up other users.
+            target = self.user_target(&change.target)?;
         } else if change.object == ObjectKind::Grant {
             // A sign-in can give the user another grant.
             let owner = change.fields.iter().find(|field| field.name == "owner");
