@@ -96,7 +96,8 @@ pub fn may_have_any_or(message: &[u8], names: &[&str]) -> bool {
     // Each key of a URI ends in `uri` or `template`, or has an escape.
     static ESCAPE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r"\u00"));
     let ends_wanted = |quote: usize| {
-        let (text, rest) = (message.split_at(quote).0, message.split_at(quote + 1).1);
+        let text = message.split_at(quote).0;
+        let rest = message.split_at(quote + 1).1;
         let ends = |end: &[u8]| {
             text.split_at(text.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end)
         };

@@ -186,7 +186,8 @@ impl fmt::Debug for SecretMask {
 #[inline(always)]
 fn candidates_in(block: u8x32, nexts: u8x32, prefixes: &[[u8x32; 2]]) -> u32 {
     let is = |bytes: u8x32, byte| bytes.simd_eq(u8x32::splat(byte));
-    let (is_backslash, precedes_backslash) = (is(block, b'\\'), is(nexts, b'\\'));
+    let is_backslash = is(block, b'\\');
+    let precedes_backslash = is(nexts, b'\\');
     let precedes_escape = precedes_backslash | is(nexts, b'%') | is(nexts, b'+');
     let mut candidates = is(block, b'%') | (is_backslash & (precedes_backslash | is(nexts, b'u')));
     for &[first, second] in prefixes {

@@ -95,14 +95,14 @@ impl Session {
         protocol: impl Into<SmolStr>,
         owner: Option<u32>,
     ) -> Self {
-        let (upstream_id, protocol) = (upstream_id.into(), protocol.into());
+        let upstream_id = upstream_id.into();
         let digest = Sha256::new()
             .chain_update(b"tollbook session id v1\0")
             .chain_update(upstream_id.as_bytes())
             .finalize();
         let mut hash = [0; 16];
         hash.copy_from_slice(digest.split_at(16).0);
-        Self { upstream_id, protocol, owner, cookies: None, hash }
+        Self { upstream_id, protocol: protocol.into(), owner, cookies: None, hash }
     }
 
     pub(crate) fn with_cookies(self, cookies: Option<HeaderValue>) -> Self {

@@ -7,7 +7,7 @@ use core::str::Chars;
 use crate::scan::{self, BLOCK_BYTES};
 
 /// A block, the second byte of an escape at its end, and a block after that escape.
-type Window = [u8; WINDOW_BYTES];
+type BlockWindow = [u8; WINDOW_BYTES];
 const WINDOW_BYTES: usize = 2 * BLOCK_BYTES + 1;
 
 /// What a backslash and each byte stand for, or 0 if they are not a whole escape.
@@ -112,11 +112,12 @@ impl Iterator for Unescaped<'_> {
 /// JSON in a string has an escape every few bytes. Copying a whole block after each is faster than
 /// copying the right length, and the fixed sizes need no bounds checks.
 #[inline(always)]
-fn decode_block(source: &Window, text: &mut Window) -> (usize, usize) {
+fn decode_block(source: &BlockWindow, text: &mut BlockWindow) -> (usize, usize) {
     copy_block(source, text);
     let mut backslashes =
         source.first_chunk().map_or(0, |block| scan::bits(block, |half| scan::equal(half, b'\\')));
-    let (mut read, mut escapes) = (BLOCK_BYTES, 0);
+    let mut read = BLOCK_BYTES;
+    let mut escapes = 0;
     while backslashes != 0 {
         let at = backslashes.trailing_zeros() as usize;
         let Some(meaning) = short_escape(source, at) else {
@@ -142,7 +143,7 @@ fn copy_block(source: &[u8], text: &mut [u8]) {
 }
 
 /// The end of a string, padded with spaces.
-fn padded(end: &[u8]) -> Window {
+fn padded(end: &[u8]) -> BlockWindow {
     let mut window = [b' '; WINDOW_BYTES];
     window.split_at_mut(end.len()).0.copy_from_slice(end);
     window
