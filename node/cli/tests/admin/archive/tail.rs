@@ -70,6 +70,7 @@ fn each_change_is_listed_with_a_lock_of_its_own() {
 fn a_suspended_user_stays_locked_when_the_locks_on_all_calls_are_removed() {
     let mut it = Archiving::with(1, SSO_LISTENER);
     let bystander = it.fixture.granted("bob --server s --policy s --user bob");
+    it.fixture.run("role add ann --role administrator", 0);
     it.fixture.run("scim enable", 0);
     let token = it.fixture.json("scim token")["token"].as_str().unwrap().to_owned();
     let headers =
@@ -79,12 +80,28 @@ fn a_suspended_user_stays_locked_when_the_locks_on_all_calls_are_removed() {
         http::send("POST", &users, &headers, r#"{"userName": "ann", "active": false}"#);
     });
     let (node, missing) = unlocked(&it);
+    assert!(!node.json(&["role", "list"]).to_string().contains("\"ann\""));
     for change in missing.as_array().unwrap().iter().filter(|it| it["action"] != "suspension_add") {
         let words = change["disabled"].as_str().unwrap();
         node.json(&["lock", "remove", words.split(' ').nth_back(1).unwrap()]);
     }
     eventually(|| is_allowed(&bystander.at(&node).call("pay", &json!({}))).then_some(()));
     assert_has(&it.agent.at(&node).call("pay", &json!({})), "[LOCKED]");
+}
+
+#[test]
+fn a_role_that_was_removed_or_rotated_does_not_come_back() {
+    let mut it = Archiving::of(1);
+    for user in ["kept", "removed", "rotated"] {
+        it.fixture.run(&format!("role add {user} --role administrator"), 0);
+    }
+    it.lose_node_after(|it| {
+        it.fixture.run("role remove removed", 0);
+        it.fixture.run("role rotate rotated", 0);
+    });
+    let roles = unlocked(&it).0.json(&["role", "list"]).to_string();
+    let has_role = |user| roles.contains(&format!("\"{user}\""));
+    assert_eq!(["kept", "removed", "rotated"].map(has_role), [true, false, false], "{roles}");
 }
 
 #[test]

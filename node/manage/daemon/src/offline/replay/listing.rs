@@ -4,9 +4,9 @@
 use tollbook_audit::actions::{AdminAction, ObjectKind};
 use tollbook_evidence::history::RecordedChange;
 use tollbook_state::GATEWAY_ACTOR;
-use tollbook_state::command::LockTarget;
+use tollbook_state::command::{LockTarget, ToolCommand};
 
-use super::{ChangeResult, ReplayError, StateReplay, grant_id, server_id};
+use super::{ACTOR, ChangeResult, ReplayError, StateReplay, grant_id, server_id};
 
 /// A restored cluster has its own members and processes, and no requests or sign-ins. The changes
 /// that a plan or a review has made have records of their own.
@@ -30,6 +30,9 @@ const WITHOUT_EFFECT: [AdminAction; 5] = [
 /// The same if the gateway is their actor.
 const ROUTINE: [AdminAction; 3] =
     [AdminAction::CredentialSet, AdminAction::EndpointSet, AdminAction::ToolsAccept];
+/// These can take admin rights from the user who is their target.
+const MAY_END_A_ROLE: [AdminAction; 3] =
+    [AdminAction::RolePut, AdminAction::RoleRemove, AdminAction::SuspensionAdd];
 /// These concern only the calls of the server that is their target.
 const OF_A_SERVER: [ObjectKind; 4] =
     [ObjectKind::OAuth, ObjectKind::Pinning, ObjectKind::Server, ObjectKind::Tool];
@@ -52,6 +55,11 @@ impl StateReplay<'_> {
             || is_learned
         {
             return Ok(ChangeResult::Done);
+        }
+        // A lock stops only calls. With a former role, its user could still remove the lock.
+        if MAY_END_A_ROLE.contains(&action) {
+            let user = change.target.clone();
+            self.run(ToolCommand::RoleRemove { actor: ACTOR.to_owned(), user });
         }
         if OF_A_SERVER.contains(&change.object) {
             target.server = server_id(&change.target);
