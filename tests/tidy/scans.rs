@@ -29,6 +29,7 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
             ("gate/src/system_limits.rs", 1),
             ("gate/src/tool_poll.rs", 1),
             ("control/src/doctor/users.rs", 1),
+            ("control/src/inherited.rs", 1),
             ("control/src/monitoring/metrics.rs", 1),
             ("control/src/stdio_homes.rs", 1),
             ("control/src/vault/rotate.rs", 2),

@@ -16,4 +16,4 @@ roles:
 settings:
   capture:
     level: arguments
-    retention: 90d
+    retention: 180d

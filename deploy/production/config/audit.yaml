@@ -11,4 +11,4 @@ destinations:
 settings:
   # Seven years with their leap days, as long as `archive.lock_period`.
   retention: 2557d
-  capture: {level: arguments, retention: 90d}
+  capture: {level: arguments, retention: 180d}

@@ -27,6 +27,7 @@ mod parts;
 mod pinning;
 mod policies;
 mod quota;
+mod reach;
 mod reviews;
 mod scim;
 mod senders;
@@ -96,6 +97,7 @@ pub use parts::{NewPart, PartCommand};
 pub use pinning::ToolState;
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
+pub use reach::{ReachOrigin, is_plain_remote};
 pub use reviews::{ReviewDecision, ReviewSummary, ReviewedAccess};
 pub use scim::{
     ScimCommand, ScimGroup, ScimGroupChange, ScimId, ScimProfile, ScimRecord, ScimRefusal,
@@ -147,7 +149,10 @@ pub struct Batch {
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.
-pub const MAX_CLUSTER_VERSION: u16 = 29;
+pub const MAX_CLUSTER_VERSION: u16 = 30;
+
+/// The cluster version of release 2.0.0. `docs/internals/cluster.md` lists what begins with it.
+pub const RELEASE_2_0: u16 = 30;
 
 /// The cluster version of release 1.2.0. `docs/internals/cluster.md` lists what begins with it.
 pub const RELEASE_1_2: u16 = 29;
@@ -537,6 +542,9 @@ pub enum Command {
     MarksRestore { actor: String, marks: Vec<Mark> },
     /// Records that an administrator ends a server's processes. It changes no row.
     ProcessRestart { actor: String, server: ServerId },
+    /// Stores the keys that a server's definition has as text, and puts the definition that refers
+    /// to them in its place. The server gets the same values as before.
+    ServerKeysMove(Box<ServerPut>, Vec<CredentialPut>),
 }
 
 impl From<CheckCommand> for Command {
@@ -684,6 +692,7 @@ impl Command {
             | Self::Check(_)
             | Self::MarksRestore { .. } => RELEASE_1_1,
             Self::ProcessRestart { .. } => RELEASE_1_2,
+            Self::ServerKeysMove(..) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -61,6 +61,9 @@ pub enum Rejection {
     /// A command before the genesis command.
     #[error("the audit log is not initialized yet")]
     NoGenesis,
+    /// A server would get credentials over plain HTTP, and its definition does not allow that.
+    #[error("the server would get its credentials over plain HTTP; use `https`, or `--plain-http`")]
+    PlainHttp,
     /// A row that the policy's tables do not have.
     #[error("row {row} is not in the policy's tables")]
     Row { row: u32 },

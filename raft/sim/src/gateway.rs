@@ -443,6 +443,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Team(_) => "team",
         Command::Check(_) => "check",
         Command::ProcessRestart { .. } => "process_restart",
+        Command::ServerKeysMove(..) => "server_keys_move",
         Command::MarksRestore { .. } => "marks_restore",
         Command::GrantRevoke { .. } => "grant_revoke",
         Command::Intent(_) => "intent",

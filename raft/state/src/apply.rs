@@ -175,6 +175,9 @@ impl State {
             Command::ProcessRestart { actor, server } => {
                 self.process_restart(entry, &actor, server)
             }
+            Command::ServerKeysMove(put, credentials) => {
+                self.server_keys_move(entry, *put, credentials)
+            }
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),

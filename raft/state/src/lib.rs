@@ -38,6 +38,7 @@ mod settings;
 mod table;
 mod teams;
 mod topics;
+mod upgrade;
 mod users;
 mod watch;
 pub mod windows;

@@ -19,6 +19,7 @@ use crate::audit::text;
 use crate::codec::CodecError;
 use crate::command::{Counter, GrantId, LegalHold, SIGNED_BACKUPS, SoftwareHistory};
 use crate::effects::Write;
+use crate::locks::denials::DenialCounts;
 use crate::rows::{
     AppliedSequences, ClusterRow, Credential, DayKeyRow, Grant, GsRow, HandleRow, InputRound,
     JoinToken, ManifestRow, MetaRow, NodeBoot, OpenCall, Policy, Row, Server, SettledCall,
@@ -276,7 +277,7 @@ impl State {
             Row::Lock(id) => encoded(self.lock(*id)),
             Row::TaskCall(grant, handle) => encoded(self.task_calls.get(&(*grant, *handle))),
             Row::TokensSince => encoded(self.oauth.tokens_since.as_ref()),
-            Row::Denials(id) => self.denials.get(id).map(|counts| codec::encode(&(id, counts))),
+            Row::Denials(id) => self.denials.get(id).map(|counts| counts.to_row(*id)),
         }
     }
 
@@ -556,7 +557,8 @@ impl State {
             Some(rows::SCIM) => self.scim.insert(row.decode()?),
             Some(rows::LOCK) => self.locks.insert(row.decode()?),
             Some(rows::DENIALS) => {
-                let (grant, counts) = row.decode()?;
+                let (grant, counts) =
+                    DenialCounts::from_row(row.value).map_err(|error| row.fault(error))?;
                 self.denials.insert(grant, counts);
                 Row::Denials(grant)
             }

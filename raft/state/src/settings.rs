@@ -18,7 +18,7 @@ use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::codec::{CodecError, decode, encode};
-use crate::command::{CaptureSetting, Command, ExportCommand};
+use crate::command::{CaptureSetting, Command, ExportCommand, RELEASE_2_0};
 use crate::effects::CommandResult;
 use crate::rows::{CAPTURE, Row};
 use crate::{GATEWAY_ACTOR, State, limits};
@@ -96,7 +96,7 @@ impl State {
     /// Which payloads are captured by default, and for how long.
     #[must_use]
     pub fn capture(&self) -> CaptureSetting {
-        self.settings.capture.unwrap_or(CaptureSetting::OFF)
+        self.settings.capture.unwrap_or_else(|| CaptureSetting::off(self.version()))
     }
 
     /// Whether the capture setting was ever changed.
@@ -161,26 +161,39 @@ impl State {
         let is_ignored = is_late && actor == GATEWAY_ACTOR;
         let changed = !is_ignored && self.capture() != setting;
         if changed {
-            let old = self.capture_fields();
-            self.settings.capture = Some(setting);
-            entry.touch(SettingRow::Capture.into());
-            let fields = (old, self.capture_fields());
-            let event = AdminEvent {
-                actor,
-                action: AdminAction::CaptureSet,
-                target: "capture",
-                name: setting.level.name(),
-            };
-            self.described_record(entry, event, &fields);
+            self.store_capture(entry, actor, setting);
         }
         CommandResult::Put { revision: 0, changed }
     }
 
+    pub(crate) fn store_capture(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        setting: CaptureSetting,
+    ) {
+        let old = self.capture_fields();
+        self.settings.capture = Some(setting);
+        entry.touch(SettingRow::Capture.into());
+        let fields = (old, self.capture_fields());
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::CaptureSet,
+            target: "capture",
+            name: setting.level.name(),
+        };
+        self.described_record(entry, event, &fields);
+    }
+
     fn capture_fields(&self) -> DescribedFields {
         let setting = self.capture();
+        let limit = match setting.limit_bytes {
+            CaptureSetting::REQUEST_LIMIT if self.version() >= RELEASE_2_0 => "default".into(),
+            bytes => bytes.to_string(),
+        };
         Vec::from([
             ("level", setting.level.name().into()),
-            ("limit_bytes", setting.limit_bytes.to_string()),
+            ("limit_bytes", limit),
             ("retention_seconds", (setting.retention_us / 1_000_000).to_string()),
         ])
     }

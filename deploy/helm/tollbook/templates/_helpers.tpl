@@ -68,7 +68,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   "peer" (printf "%s:7302" $address) -}}
 {{- $http := dict
   "public_url" (include "tollbook.url" .)
-  "allow_plain_http_from_other_machines" (not .Values.tls.enabled) -}}
+  "allow_plain_http_from_other_machines" (not .Values.tls.enabled)
+  "allow_plain_admin_from_other_machines" (and .Values.admin.expose (not .Values.tls.enabled)) -}}
 {{- $sections := dict "bootstrap" $bootstrap "listen" $listen "http" $http -}}
 {{- if .Values.tls.enabled -}}
   {{- $_ := set $sections "tls" (dict "certificate" "/etc/tollbook/tls/tls.crt" "key" "/etc/tollbook/tls/tls.key" "admin" .Values.admin.expose) -}}

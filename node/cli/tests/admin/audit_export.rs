@@ -49,6 +49,10 @@ fn a_refused_export_leaves_no_folder() {
         (&["--grant", "nope"][..], 6),
         (&["--grant", "payroll", "--user", "ann"], 6),
         (&["--payloads"], 2),
+        // The folder would also have the records outside the period.
+        (&["--since", "1h"], 2),
+        (&["--until", "2020-01-01"], 2),
+        (&["--grant", "mine", "--whole-log"], 2),
         (&["--recipient", RECIPIENT], 2),
         (&["--payloads", "--recipient", "age1nonsense"], 2),
         // The data directory's own token is not an auditor's.
@@ -58,4 +62,5 @@ fn a_refused_export_leaves_no_folder() {
         assert_eq!(refused.status.code(), Some(exit), "{more:?}: {refused:?}");
         assert!(!out.exists(), "{more:?}");
     }
+    assert!(export(&node, &out, &["--since", "1h", "--whole-log"]).status.success());
 }

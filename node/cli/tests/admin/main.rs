@@ -40,6 +40,7 @@ mod outages;
 mod pages;
 mod payload_files;
 mod payments;
+mod plain_http;
 mod prune;
 mod report_keys;
 mod restored_history;

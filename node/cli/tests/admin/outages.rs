@@ -92,7 +92,7 @@ fn each_payload_that_is_not_captured_is_counted_and_reported() {
     assert_counts("too_large", 0);
     assert!(!fixture.run("status", 0).contains("[capture]"));
     fixture.run("audit capture all --limit 40B", 0);
-    assert_counts("too_large", 2);
+    assert_counts("too_large", 1);
     assert_has(&fixture.run("doctor", 3), "(`too_large`), most recently");
     let status = fixture.api(0, &fixture.token(), "GET status", "").body;
     let now = status.split_once(r#""now":""#).unwrap().1;

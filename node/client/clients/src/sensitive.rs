@@ -65,7 +65,7 @@ pub(crate) fn is_secret_name(name: &str) -> bool {
 /// The secrets that are recognizable by format alone, such as API keys and connection strings.
 pub(crate) fn detected(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
-    Detector::SecretsV2.each(text, &mut |one| found.extend(text.get(one)));
+    Detector::Secrets.each(text, &mut |one| found.extend(text.get(one)));
     found
 }
 
@@ -79,6 +79,8 @@ pub fn literal_secrets<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
         value.len() >= LITERAL_SECRET_CHARS && !value.starts_with('/') && !is_key_file(value)
     });
     let mut found = Vec::from_iter(named.chain(detected(value)));
+    // Alone, this search would take a key that is pasted after `stored:` for part of a reference.
+    Detector::Secrets.each_in_field(name, value, &mut |one| found.extend(value.get(one)));
     found.retain(|one| !one.contains('{') && !REFERENCES.iter().any(|word| one.starts_with(word)));
     found
 }
@@ -86,7 +88,8 @@ pub fn literal_secrets<'v>(name: &str, value: &'v str) -> Vec<&'v str> {
 /// Whether a name ends in a word such as `token`. `AUTH_MODE` and `--max-tokens` do not.
 fn names_only_secrets(name: &str) -> bool {
     let last = words(name).pop().unwrap_or_default().to_ascii_lowercase();
-    let is_key = last == "key" && words(name).len() == 1
+    let is_key = last == "pat"
+        || last == "key" && words(name).len() == 1
         || ["apikey", "accesskey", "secretkey", "privatekey"]
             .iter()
             .any(|ending| words(name).concat().to_ascii_lowercase().ends_with(ending));

@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use url::Url;
 
+pub use self::plain_http::check_encrypted;
 pub use self::saved_login::SavedLogins;
 pub use self::tls::NodeTrust;
 use tollbook_api::{CONFIGURATION_BYTES_MAX, PENDING_HEADER, PendingChange, Problem};
@@ -27,6 +28,7 @@ use tollbook_upstream::tls::{PrivateCa, TlsFileError, explain_handshake};
 
 mod lines;
 mod pages;
+mod plain_http;
 mod saved_login;
 mod tls;
 
@@ -88,6 +90,12 @@ pub enum ClientError {
     /// The change waits for two-person approval.
     #[error("{}", .0.detail)]
     Pending(Box<PendingChange>),
+    /// A token would cross the network unencrypted.
+    #[error(
+        "the token would reach {host} unencrypted; use an `https` URL, or pass \
+         `--allow-plain-http` on a network that you trust"
+    )]
+    PlainHttp { host: String },
     /// The node returned an error response.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
@@ -382,6 +390,7 @@ impl ClientError {
             Self::NotJoined { .. } | Self::NotRunning { .. } => "TB-CLIENT-NOT-RUNNING",
             Self::NoToken => "TB-CLIENT-NO-TOKEN",
             Self::Pending(_) => "TB-ADMIN-SECOND-PERSON",
+            Self::PlainHttp { .. } => "TB-CLIENT-PLAIN-HTTP",
             Self::Problem(problem) => &problem.code,
             Self::Runtime(_) => "TB-CLIENT-RUNTIME",
             Self::Timeout { .. } => "TB-CLIENT-TIMEOUT",
@@ -422,8 +431,13 @@ pub async fn exchange(
 
 impl NodeTrust {
     /// The URL of an admin listener, and how its certificate is verified.
-    pub fn of_address(address: &str, ca_file: Option<&Path>) -> Result<(Url, Self), ClientError> {
+    pub fn of_address(
+        address: &str,
+        ca_file: Option<&Path>,
+        allows_plain_http: bool,
+    ) -> Result<(Url, Self), ClientError> {
         let url = node_url(address)?;
+        check_encrypted(url.as_str(), allows_plain_http)?;
         let ca = ca_file.filter(|_| url.scheme() == "https").map(PrivateCa::read).transpose()?;
         Ok((url, ca.map_or(Self::System, Self::Ca)))
     }

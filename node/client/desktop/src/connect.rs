@@ -7,7 +7,7 @@ use tokio::io::{stdin, stdout};
 use tokio::runtime::Runtime;
 
 use tollbook_base::clock::Clock;
-use tollbook_connect::client::ClientError;
+use tollbook_connect::client::{ClientError, check_encrypted};
 use tollbook_connect::connect::connect;
 use tollbook_connect::connect::sign_in::{GatewayAccess, SignInClient};
 use tollbook_terminal::failure::{CommandFailure, Exit};
@@ -51,6 +51,9 @@ pub struct GatewayTlsArgs {
     /// PEM file of its key [default: the certificate's file]
     #[arg(long, value_name = "FILE", requires = "client_certificate")]
     client_key: Option<PathBuf>,
+    /// Send the token to another machine without TLS [env: `TOLLBOOK_ALLOW_PLAIN_HTTP`]
+    #[arg(long)]
+    allow_plain_http: bool,
 }
 
 impl GatewayTlsArgs {
@@ -58,6 +61,7 @@ impl GatewayTlsArgs {
         let target = Target::parse(url);
         let target =
             target.map_err(|error| DesktopFailure::new("TB-CONNECT-URL", Exit::Usage, error))?;
+        check_encrypted(url, self.allow_plain_http)?;
         let ca = self.ca_file.as_deref().map(PrivateCa::read).transpose();
         let target = target.issued_by(ca.map_err(ClientError::TlsFile)?);
         let identity = self.client_certificate.as_ref().map(|certificate| {

@@ -54,6 +54,7 @@ pub fn of_client(error: &ClientError) -> Exit {
         ClientError::Address { .. }
         | ClientError::NoNode
         | ClientError::NoToken
+        | ClientError::PlainHttp { .. }
         | ClientError::TlsFile(_) => Exit::Usage,
         ClientError::Answer { .. }
         | ClientError::AnswerTooLarge { .. }

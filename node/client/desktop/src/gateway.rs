@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use url::{Host, Url};
+use url::Url;
 
 use tollbook_clients::System;
 use tollbook_clients::managed::is_plain_word;
@@ -10,7 +10,7 @@ use tollbook_connect::connect::sign_in::SignInClient;
 use tollbook_hooks::{HookClient, RolloutStage};
 use tollbook_terminal::out::note;
 use tollbook_upstream::tls::{PrivateCa, machine_trust};
-use tollbook_upstream::{ServerTrust, Target, with_causes};
+use tollbook_upstream::{ServerTrust, Target, is_plain_remote, with_causes};
 
 /// Also accepts `gemini`, the name that `client snippet` uses.
 pub(crate) fn hook_client(name: &str) -> Result<HookClient, &'static str> {
@@ -37,12 +37,7 @@ pub(crate) fn gateway_url(text: &str) -> Result<Url, &'static str> {
 
 /// Whether the URL uses TLS or stays on this machine.
 pub(crate) fn is_protected(url: &Url) -> bool {
-    let is_loopback = url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    });
-    url.scheme() == "https" || (url.scheme() == "http" && is_loopback)
+    matches!(url.scheme(), "https" | "http") && !is_plain_remote(url.as_str())
 }
 
 pub(crate) fn stage(name: &str) -> Result<RolloutStage, &'static str> {

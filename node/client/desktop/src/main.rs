@@ -49,6 +49,9 @@ struct RemoteNode {
     /// PEM file of the CA that issued the certificate at --addr
     #[arg(long, value_name = "FILE", env = "TOLLBOOK_CA_FILE")]
     ca_file: Option<PathBuf>,
+    /// Send the token to another machine without TLS [env: `TOLLBOOK_ALLOW_PLAIN_HTTP`]
+    #[arg(long)]
+    allow_plain_http: bool,
 }
 
 impl RemoteNode {
@@ -56,7 +59,8 @@ impl RemoteNode {
         let missing =
             || CommandFailure::usage("no node specified; pass `--addr URL --token-file FILE`");
         let (address, file) = self.addr.zip(self.token_file).ok_or_else(missing)?;
-        let (url, trust) = NodeTrust::of_address(&address, self.ca_file.as_deref())?;
+        let (url, trust) =
+            NodeTrust::of_address(&address, self.ca_file.as_deref(), self.allow_plain_http)?;
         Ok(AdminClient::new(url, trust)?.with_token(read_token(&file, TokenClass::Admin)?))
     }
 }

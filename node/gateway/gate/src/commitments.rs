@@ -16,7 +16,7 @@ use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     CallId, CaptureLevel, Captured, Ciphertext, EVIDENCE, GrantId, NotCaptured, PAYLOADS,
-    PlaintextArgument,
+    PlaintextArgument, RELEASE_2_0,
 };
 use tollbook_state::{State, StoredDayKey};
 
@@ -28,6 +28,8 @@ use crate::payload::{PayloadCipher, PayloadSecret, PayloadSecrets};
 const DAY_MS: u64 = 86_400_000;
 /// A smaller payload of a denied call is always captured.
 const BUDGETED_FROM_BYTES: usize = 4 << 10;
+/// A larger payload counts against its grant's budget even if the call is allowed.
+const LARGE_ABOVE_BYTES: usize = 256 << 10;
 
 /// The data that the policy wants recorded for one call.
 #[derive(Clone, Debug)]
@@ -51,6 +53,8 @@ pub struct Committers {
     /// This node has `replay.retention`: it captures tools' arguments where it can, even if the
     /// cluster's setting is `none`.
     pub captures_for_replay: bool,
+    /// This node's limit on the size of a request, which is the default limit for a payload.
+    pub request_bytes: usize,
 }
 
 /// Commits to one call's arguments and response, and encrypts those that are captured.
@@ -68,8 +72,10 @@ pub(crate) struct Committer {
 struct CapturePlan {
     level: CaptureLevel,
     limit_bytes: usize,
-    /// The policy denies the call if its arguments cannot be stored.
+    /// The call is denied if its arguments cannot be stored.
     is_required: bool,
+    /// The policy has the former field `required`, which not even an erasure overrules.
+    is_required_by_policy: bool,
     /// Only `replay.retention` requires the capture, so the call proceeds without the payload
     /// secret.
     is_for_replay: bool,
@@ -80,10 +86,12 @@ struct CapturePlan {
 pub(crate) struct ArgumentEvidence {
     pub(crate) commitments: Vec<(SmolStr, [u8; 32])>,
     pub(crate) payload: Option<Captured>,
-    /// Why a capture that the policy requires failed.
+    /// Why a required capture failed.
     pub(crate) denial: Option<NotCaptured>,
     /// Whether the payload counts against the grant's budget if the call is denied.
     pub(crate) counts_if_denied: bool,
+    /// Whether it counts against the grant's budget for large payloads otherwise.
+    pub(crate) is_large: bool,
 }
 
 /// The data that an outcome records about a response.
@@ -153,7 +161,7 @@ impl Committers {
             (commits && state.version() >= EVIDENCE)
                 .then(|| (plan, state.day_key(&grant, day), state.payload_generation()))
         });
-        let Some((plan, mut stored, generation)) = found else {
+        let Some((mut plan, mut stored, generation)) = found else {
             return Ok(None);
         };
         // Get the secret first, so that a new day key can be encrypted with it.
@@ -161,6 +169,10 @@ impl Committers {
         if stored.is_none_or(|stored| stored == StoredDayKey::OnDisk) {
             let key = tokio::time::timeout(within, day_keys::obtain(&self.replica, grant, day));
             stored = Box::pin(key).await.map_err(|_late| Refusal::PastAdmit)??;
+        }
+        // An erasure stops no call. Its record explains why the day's later arguments are missing.
+        if stored.is_none() && self.replica.read(|state| state.has_had_day_key(&grant, day)) {
+            plan.is_required = plan.is_required_by_policy;
         }
         let secret = if stored.is_some() { secret? } else { None };
         // An erased day has no key, and a sealed node can decrypt none. The call is still recorded.
@@ -216,8 +228,9 @@ impl Committers {
         let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
         CapturePlan {
             level: if is_for_replay { CaptureLevel::Arguments } else { level },
-            limit_bytes: usize::try_from(setting.limit_bytes).unwrap_or(usize::MAX),
-            is_required: rule.required,
+            limit_bytes: setting.limit_under(self.request_bytes),
+            is_required: rule.required || (state.version() >= RELEASE_2_0 && !is_for_replay),
+            is_required_by_policy: rule.required,
             is_for_replay,
         }
     }
@@ -269,7 +282,10 @@ impl Committer {
             .unwrap_or_else(|| value.raw())
             .as_bytes();
         let commitment = self.commit(path, whole);
-        let payload = captures.then(|| self.capture(path, commitment, whole, *room));
+        let mut payload = captures.then(|| self.capture(path, commitment, whole, *room));
+        // The record of a call that runs must not say that a capture was due and left out.
+        let is_optional = self.plan.is_for_replay && !self.plan.is_required;
+        payload.take_if(|it| is_optional && *it == Captured::Missing(NotCaptured::TooLarge));
         let mut denial = None;
         match &payload {
             Some(Captured::Stored(_)) => *room -= whole.len(),
@@ -289,10 +305,11 @@ impl Committer {
         let mut commitments = Vec::with_capacity(ARGUMENTS_MAX.min(value.len() + 1));
         commitments.extend(all.into_iter().chain(each).take(ARGUMENTS_MAX));
         let is_stored = matches!(payload, Some(Captured::Stored(_)));
+        let is_large = is_stored && whole.len() > LARGE_ABOVE_BYTES;
+        let is_budgeted = whole.len() >= BUDGETED_FROM_BYTES && !self.plan.is_required_by_policy;
         ArgumentEvidence {
-            counts_if_denied: is_stored
-                && whole.len() >= BUDGETED_FROM_BYTES
-                && !self.plan.is_required,
+            counts_if_denied: is_large || (is_stored && is_budgeted),
+            is_large,
             commitments,
             payload,
             denial,

@@ -15,6 +15,7 @@ const FIELDS = {
   costs: ["Amounts of tools that name none", "book_room=80"],
   classes: ["Corrected classes", "hand_over=write, export=read+send"],
   roles: ["Corrected roles of arguments", "pay=money:total, copy=written:from+to"],
+  signed_links: ["Tools whose signed links pass", "get_upload_url"],
 };
 
 /** @type {(text?: string) => string[]} */
@@ -65,6 +66,7 @@ export function factsOf(query) {
     base_folder: query.base_folder?.trim() || undefined,
     currency: query.currency?.trim() || undefined,
     roles: roles(query.roles),
+    signed_links: items(query.signed_links),
     max_amount: amount(query.max_amount),
     daily_budget: amount(query.daily_budget),
     costs: pairs(query.costs, amount),

@@ -2,7 +2,7 @@
 
 import { flags } from "./actions.js";
 import { api, ifMissing, Pending, path } from "./api.js";
-import { box, choice, details, field, lines, textField } from "./dom.js";
+import { box, checkbox, choice, details, field, lines, textField } from "./dom.js";
 import { sandboxFields, sandboxOf, sandboxWords } from "./server-sandbox.js";
 
 const TRANSPORTS = {
@@ -51,6 +51,10 @@ export function serverFields(server) {
       placeholder: "Bearer …",
     }),
     box("faint", "The header is stored encrypted as a credential. Clients never see it."),
+    checkbox("Send credentials to another machine without TLS", {
+      name: "plain_http",
+      checked: !!server?.plain_http,
+    }),
     details(
       "Other headers",
       textField("One to a line, as Name:stored:CREDENTIAL", {
@@ -114,6 +118,13 @@ function commandOf(text, server) {
   return before?.join("\n") === text.replaceAll("\r", "") ? before : lines(text);
 }
 
+/** Only a changed box is sent, so that saving the form confirms nothing that was inherited.
+ * @type {(values: Record<string, string>, server?: Api["Server"]) => boolean | undefined} */
+function plainHttpOf(values, server) {
+  const isChecked = !!values.plain_http;
+  return isChecked === !!server?.plain_http ? undefined : isChecked;
+}
+
 /** @type {(values: Record<string, string>, server?: Api["Server"]) => (string | undefined)[]} */
 export function serverWords({ name, transport, url, secret, on_change, ...texts }, server) {
   if (transport === "hooks") return ["server", "add", name || "NAME", "--hooks"];
@@ -139,7 +150,11 @@ export function serverWords({ name, transport, url, secret, on_change, ...texts 
           "--",
           ...commandOf(texts.command, server),
         ]
-      : flags({ url, transport })),
+      : [
+          ...flags({ url, transport }),
+          plainHttpOf(texts, server) ? "--plain-http" : undefined,
+          plainHttpOf(texts, server) === false ? "--without=plain-http" : undefined,
+        ]),
   ];
 }
 
@@ -191,6 +206,7 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
       headers,
       networks: server?.networks,
       pass_headers: server?.pass_headers,
+      plain_http: plainHttpOf(texts, server),
     };
   }
   const body = {

@@ -63,6 +63,7 @@ export async function page({ query, me }) {
     OAuth: server.oauth && `${server.oauth.status} (${server.oauth.issuer})`,
     "OAuth expires": server.oauth?.expires && time(server.oauth.expires),
     "Signed requests": server.sign_requests && "On",
+    "Plain HTTP": server.plain_http && "Allowed for credentials",
     ...sandboxFacts(server),
     State: server.state,
   });

@@ -7,12 +7,12 @@ pub(crate) mod handlers;
 pub(crate) mod hooks;
 pub(crate) mod oauth;
 pub(crate) mod operations;
-pub(crate) mod plan;
+pub(crate) mod plain_http;
+mod plan;
 mod processes;
 pub(crate) mod sandbox;
 mod sbom;
-pub(crate) mod secrets;
-mod software;
+pub(crate) mod software;
 pub(crate) mod tools;
 
 use tollbook_api as api;

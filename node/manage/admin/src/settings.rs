@@ -20,7 +20,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
 pub(crate) fn export(state: &State) -> SettingsConfig {
     SettingsConfig {
         two_person: Some(state.two_person()),
-        capture: Some(capture::config(state.capture())),
+        capture: Some(capture::config(state.capture(), state.version())),
         retention: state.retention_us().map(|us| retention::written(Some(us))),
     }
 }

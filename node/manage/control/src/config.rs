@@ -114,6 +114,7 @@ pub struct ClusterNames {
 
 /// HTTP settings, such as the hosts and origins that the listeners accept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub struct HttpConfig {
     /// Accepted values of `Host` (with or without port), in addition to loopback names and the
     /// listeners' own addresses.
@@ -124,6 +125,8 @@ pub struct HttpConfig {
     pub public_url: Option<String>,
     /// Whether remote clients may connect without TLS, because a proxy in front terminates it.
     pub plain_from_others: bool,
+    /// The same for the admin listener.
+    pub plain_admin_from_others: bool,
     /// Whether results include their call's position in the audit log.
     pub record_in_answers: bool,
     /// Whether responses to calls report how long each step took.

@@ -19,7 +19,7 @@ mod users;
 
 use std::sync::Arc;
 
-use tollbook_api::Diagnosis;
+use tollbook_api::{Diagnosis, DiagnosisLevel};
 use tollbook_upstream::with_causes;
 
 pub use self::files::{check_bootstrap, check_config, check_directory};
@@ -28,7 +28,7 @@ pub use self::probes::{PROBE_WITHIN, ProbeResult};
 pub use self::production::{checklist, observed_items};
 pub use self::servers::{failing_servers, unreachable};
 use crate::cluster::status::NodeStatusProbe;
-use crate::log_key_store;
+use crate::{inherited, log_key_store};
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -56,6 +56,10 @@ pub async fn thorough(probe: &NodeStatusProbe, mut known: NodeFindings) -> Vec<D
         tokio::join!(local, servers::connect_to_all(&probe.gateway), check_log_key(probe));
     known.of_servers.extend(servers);
     let mut found = known.all();
+    // Calls go on, so `status` only warns. But the upgrade is not finished.
+    for finding in found.iter_mut().filter(|finding| finding.check == inherited::CHECK) {
+        finding.level = DiagnosisLevel::Error;
+    }
     found.extend(expiry::check(&probe.gateway));
     found.extend(log_key);
     let failed = "the checks of files and disk failed; see the process log";

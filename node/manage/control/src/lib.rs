@@ -14,6 +14,8 @@ pub mod deliveries;
 pub mod dir;
 pub mod doctor;
 pub mod identity;
+pub mod inherited;
+pub mod literal_keys;
 pub mod log_key;
 pub mod log_key_store;
 pub mod monitoring;

@@ -36,6 +36,7 @@ use tollbook_control::config::Config;
 use tollbook_control::counts;
 use tollbook_control::dir::{Dir, DirError, Lock, ServingAddresses, read_token};
 use tollbook_control::identity::Identity;
+use tollbook_control::literal_keys::migrate;
 use tollbook_control::log_key;
 use tollbook_control::monitoring::{self, Senders};
 use tollbook_control::payload::setup::CaptureSetup;
@@ -194,6 +195,7 @@ impl ServingNode {
         watchers::raise_version(&node.gateway).await;
         capture.begin().await;
         background.spawn(capture.watch());
+        background.spawn(migrate::watch(Arc::clone(&node.vault), Arc::clone(&node.gateway)));
         checkpoint::make(&node.audit_log).await;
         node.tell_where(admin_at)?;
         Ok(Self {

@@ -228,6 +228,9 @@ struct NodeArgs {
     /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    /// Send the token to another machine without TLS [env: `TOLLBOOK_ALLOW_PLAIN_HTTP`]
+    #[arg(long)]
+    allow_plain_http: bool,
     /// Team to act for, if you have roles in several [env: `TOLLBOOK_TEAM`]
     #[arg(long, value_name = "TEAM")]
     team: Option<String>,
@@ -240,6 +243,7 @@ impl NodeArgs {
             addr: self.addr.clone(),
             token_file: self.token_file.clone(),
             ca_file: self.ca_file.clone(),
+            allows_plain_http: self.allow_plain_http,
         }
     }
 

@@ -11,6 +11,7 @@ use crate::{OAuthConnection, OnChange, StdioSandbox, StdioState};
 
 /// An upstream server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting")]
 pub struct Server {
     /// UUID; also in the endpoint.
     pub id: String,
@@ -67,6 +68,9 @@ pub struct Server {
     /// `stored:NAME` of the credential with a client certificate and its key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<String>,
+    /// Whether it may get credentials over plain HTTP although it is on another machine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plain_http: bool,
     /// What happens when its tools change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<OnChangeWord>")]
@@ -142,6 +146,10 @@ pub struct ServerNew {
     /// Empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<String>,
+    /// Whether it may get credentials over plain HTTP although it is on another machine. Absent:
+    /// as before, while the host stays the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plain_http: Option<bool>,
     /// What happens when its tools change; absent: `hold` for a new server, else as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<OnChangeWord>")]
@@ -176,7 +184,10 @@ pub struct ServerConfig {
     /// `stored:NAME` of the credential with a client certificate and its key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<String>,
-    /// The command and arguments of a stdio server.
+    /// Whether the server may get credentials over plain HTTP although it is on another machine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plain_http: Option<bool>,
+    /// The command and arguments of a stdio server. `{env:NAME}` stands for a variable of `env`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// Environment variables of a stdio server, with values as for `headers`.

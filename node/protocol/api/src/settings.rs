@@ -11,8 +11,11 @@ use crate::enum_schemas::TwoPersonWord;
 pub struct CaptureStatus {
     /// `none`, `arguments` or `all`.
     pub level: String,
-    /// A larger payload is not stored.
+    /// A call with larger arguments is denied, and a larger result is not stored.
     pub limit_bytes: u64,
+    /// Whether that is the default, which follows each node's `limits.body_bytes`.
+    #[serde(default)]
+    pub is_default_limit: bool,
     /// How long payloads are retained.
     pub retention_seconds: u64,
     /// Whether the cluster has ever stored a payload.
@@ -26,12 +29,23 @@ pub struct CaptureChange {
     /// As in [`CaptureStatus`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// As in [`CaptureStatus`].
+    /// As in [`CaptureStatus`]; 0 for the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit_bytes: Option<u64>,
     /// As in [`CaptureStatus`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention_seconds: Option<u64>,
+}
+
+impl CaptureChange {
+    /// Reads `limit_bytes` as commands and files write it: a size, or `default`.
+    #[must_use]
+    pub fn read_limit(text: &str) -> Option<u64> {
+        match text {
+            "default" => Some(0),
+            _ => tollbook_base::units::read_size(text).filter(|bytes| *bytes > 0),
+        }
+    }
 }
 
 /// How long audit records are retained.
@@ -95,7 +109,7 @@ pub struct CaptureConfig {
     /// `none`, `arguments` or `all`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// The largest payload to store, such as `256KiB`.
+    /// The largest payload to store, such as `8MiB`, or `default` for the limit on a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<String>,
     /// How long payloads are retained, such as `90d`.

@@ -47,6 +47,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
 
+pub use tollbook_commands::command::is_plain_remote;
+
 pub use connect::ConnectRules;
 pub use no_proxy::NoProxy;
 pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};

@@ -47,6 +47,9 @@ pub struct OperatorFacts {
     /// Roles that replace the guesses for these tools. An empty list of arguments removes a role.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub roles: BTreeMap<String, ToolRoles>,
+    /// The tools whose signed links are delivered with their signatures.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub signed_links: BTreeSet<String>,
 }
 
 /// Why facts cannot be used.
@@ -86,6 +89,7 @@ impl OperatorFacts {
         self.daily_budget = newer.daily_budget.or_else(|| self.daily_budget.take());
         self.currency = newer.currency.or_else(|| self.currency.take());
         self.costs.extend(newer.costs);
+        self.signed_links.extend(newer.signed_links);
         self.classes.extend(newer.classes);
         for (tool, roles) in newer.roles {
             let kept = self.roles.entry(tool).or_default();

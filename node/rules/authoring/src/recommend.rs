@@ -4,6 +4,7 @@ mod asking;
 mod corrections;
 mod exceptions;
 mod paying;
+mod redaction;
 mod running;
 mod sending;
 mod trade_offs;
@@ -103,7 +104,7 @@ pub struct Recommendation {
     /// What each fact gives up.
     #[serde(default)]
     pub trade_offs: Vec<String>,
-    /// Facts that allow far more than is usually meant.
+    /// Facts that allow far more than is usually meant, and tools whose links would be broken.
     #[serde(default)]
     pub warnings: Vec<String>,
     /// The tools that change something and are allowed, only because no rule found a danger.
@@ -231,11 +232,13 @@ pub fn recommend_with(
         let tools = drafted.all.iter().map(|shown| &shown.tool);
         tools.filter(|it| drafted.entries.get(&it.name) != other.get(&it.name)).cloned().collect()
     };
+    let mut warnings = trade_offs::warnings(facts);
+    warnings.extend(redaction::link_warning(tools, &drafted.all, facts));
     Ok(Recommendation {
         library,
         facts: facts.clone(),
         trade_offs: trade_offs::of(facts, |tool| names.binary_search(&tool).is_ok(), changed_by),
-        warnings: trade_offs::warnings(facts),
+        warnings,
         ..render(drafted, request)?
     })
 }
@@ -334,8 +337,7 @@ fn render(
     DraftedEntries { mut entries, all, unrecognised, sets }: DraftedEntries,
     PolicyRequest { entry, server, read_only, facts }: PolicyRequest<'_>,
 ) -> Result<Recommendation, UnwritablePolicy> {
-    let redact = json!({"results": [{"find": "secrets_v2", "do": "redact"}]});
-    entries.insert("*".to_owned(), redact);
+    entries.insert("*".to_owned(), redaction::entry_for_all(facts, &entries));
     let kind = if read_only { "Read-only" } else { "Recommended" };
     let title = entry.map(|entry| format!(" for {}", entry.title));
     let description =
@@ -428,6 +430,10 @@ fn rules_of(
     let (tool, mut entry) = (&shown.tool, json!({}));
     if shown.treatment == ToolTreatment::Deny {
         return json!({"deny": "This tool makes changes, and this policy is read-only."});
+    }
+    if !tool.is(Read) {
+        // First, so that its message is the one that the approver sees.
+        push(&mut entry, "deny_if", redaction::ask_if_written_back(shown));
     }
     for rule in extra {
         push(&mut entry, "deny_if", rule.clone());

@@ -58,7 +58,8 @@ impl Capture {
 pub struct CaptureRule {
     /// `None` leaves it to the cluster's setting.
     pub capture: Option<Capture>,
-    /// The arguments must be captured regardless of that setting, or the call is denied.
+    /// The former field `required`: the arguments are captured whatever that setting says, and a
+    /// call is denied even after its day's key was erased.
     pub required: bool,
     /// Some arguments are left out of the payload, and the result is not captured.
     pub omits: bool,
@@ -109,6 +110,8 @@ pub(crate) struct AuditSection {
     pub(crate) clear: Vec<Path>,
     /// `denied_bytes_per_day`, as written.
     pub(crate) denied_bytes: Option<u64>,
+    /// `large_bytes_per_day`, as written.
+    pub(crate) large_bytes: Option<u64>,
     /// Sorted by tool.
     pub(crate) tools: Vec<(Box<str>, AuditFields)>,
     pub(crate) omitted: OmittedKeys,

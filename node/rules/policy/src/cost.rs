@@ -9,6 +9,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use crate::detect::fields::FieldContext;
 use crate::detect::{Detector, DetectorSet};
 use crate::json::{Json, Value};
 use crate::model::{Condition, Find, Predicate, ResultRule};
@@ -95,8 +96,11 @@ pub(crate) fn of_scanned_call<'p>(
         if uses == 0 {
             continue;
         }
-        let texts = detector.texts_of(arguments);
-        match texts.map(|text| detector.candidate_bytes(&text)).sum::<usize>() {
+        let mut candidates = 0;
+        detector.each_text(FieldContext::default(), arguments, &mut |context, text| {
+            candidates += detector.candidate_bytes_in(context, text);
+        });
+        match candidates {
             0 => estimate.ruled_out.add(detector),
             candidate_bytes => estimate.cost += nanos(DETECTOR, uses * candidate_bytes),
         }
@@ -142,7 +146,7 @@ fn detector_of(test: &Predicate) -> Option<Detector> {
     if let Predicate::Not(test) = test {
         return detector_of(test);
     }
-    if let Predicate::Has(detector) = test { Some(*detector) } else { None }
+    if let Predicate::Has(test) = test { Some(test.detector) } else { None }
 }
 
 fn of_test(test: &Predicate) -> u64 {

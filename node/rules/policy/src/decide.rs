@@ -505,8 +505,8 @@ pub(crate) fn evaluate(test: &Predicate, found: Found<'_>, inputs: &CallInputs) 
         (Predicate::Parsed(test), Found::Value(value)) => {
             test.holds(value, inputs.edition).map_or(Truth::Indeterminate, Truth::from)
         }
-        (Predicate::Has(detector), Found::Value(value)) => {
-            Truth::from(!inputs.ruled_out.has(*detector) && detector.is_in(value, inputs.edition))
+        (Predicate::Has(test), Found::Value(value)) => {
+            Truth::from(!inputs.ruled_out.has(test.detector) && test.holds(value, inputs.edition))
         }
         (_, Found::Value(value)) => {
             evaluate_value(test, value).map_or(Truth::Indeterminate, Truth::from)
@@ -546,7 +546,7 @@ pub(crate) fn evaluate_value(test: &Predicate, value: Value<'_>) -> Option<bool>
         }
         Predicate::Parsed(test) => test.holds(value, ConditionEdition::default()),
         // Only claims and lints get here, and keep their first meaning.
-        Predicate::Has(detector) => Some(detector.is_in(value, ConditionEdition::First)),
+        Predicate::Has(test) => Some(test.holds(value, ConditionEdition::First)),
         Predicate::Seen(_) | Predicate::NotKnown(_) => Some(true),
         Predicate::Exists(_) | Predicate::Input(_) => None,
     }

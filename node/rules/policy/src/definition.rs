@@ -118,7 +118,7 @@ impl ToolDefinition {
 
 /// The depth of the document bounds the recursion.
 fn has_hidden(value: Value<'_>) -> bool {
-    let is_in = |text: Value<'_>| Detector::Hidden.is_in(text, ConditionEdition::default());
+    let is_in = |text: Value<'_>| Detector::Hidden.is_in("", text, ConditionEdition::default());
     let in_field = |(key, member): (Value<'_>, Value<'_>)| {
         let is_plain_pattern =
             key.is_str("pattern") && member.as_str().is_some_and(|pattern| pattern.is_ascii());

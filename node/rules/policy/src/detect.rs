@@ -9,6 +9,7 @@ mod cards;
 mod emails;
 pub(crate) mod embedded;
 pub(crate) mod escapes;
+pub(crate) mod fields;
 mod formats;
 mod hidden;
 mod ibans;
@@ -16,10 +17,11 @@ mod named;
 mod names;
 mod private_keys;
 mod secrets;
+mod signed_links;
 mod urls;
 mod words;
 
-use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::iter;
 use core::ops::Range;
@@ -30,7 +32,10 @@ use regex_automata::util::prefilter::Prefilter;
 
 use self::cards::CardSearch;
 use self::escapes::{Decoded, Encodings};
+use self::fields::FieldContext;
 pub(crate) use self::hidden::is_invisible;
+use self::secrets::SecretList;
+pub(crate) use self::signed_links::signed_queries;
 pub(crate) use self::urls::is_listed;
 use crate::edition::ConditionEdition;
 use crate::json::Value;
@@ -39,27 +44,48 @@ use crate::scan;
 /// One candidate costs at most what this many bytes of a detector's worst input do.
 const CANDIDATE_BYTES: usize = 8;
 
+/// What a redaction leaves in place of a match.
+pub(crate) const REDACTION_MARK: &str = "[redacted]";
+/// The replacement for a `uri` field in which a rule found a match.
+pub(crate) const REDACTED_URI: &str = "about:redacted";
+
+static MARKS: Lazy<Literals> = Lazy::new(|| Literals::new(&[REDACTION_MARK, REDACTED_URI]));
+
 /// A callback that receives each match, from left to right.
 pub(crate) type Show<'s> = &'s mut dyn FnMut(Range<usize>);
 
-/// A kind of text that policies can name without a pattern.
+/// A kind of text that policies can name without a pattern. The variants that end in `V2` are for
+/// stored policies, and differ from the plain ones only before the fourth edition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detector {
     /// Payment card numbers.
     Cards,
-    /// `Cards`, plus more networks' ranges.
     CardsV2,
     Emails,
     /// Invisible characters.
     Hidden,
     Ibans,
-    /// `Ibans`, plus numbers with a space after the country, or with dots between their groups.
     IbansV2,
-    /// Private keys, and a short, frozen list of token formats.
+    /// What a redaction has left.
+    Redactions,
+    /// Private keys, tokens of known formats, and values whose name marks them as secret.
     Secrets,
-    /// `Secrets`, plus the keys of many more services, and values whose name marks them as secret.
     SecretsV2,
     Urls,
+}
+
+/// The operator `has`.
+#[derive(Debug)]
+pub(crate) struct DetectorTest {
+    pub(crate) detector: Detector,
+    /// The last key of the condition's path, which is the name of the value that it selects.
+    pub(crate) field: Box<str>,
+}
+
+impl DetectorTest {
+    pub(crate) fn holds(&self, value: Value<'_>, edition: ConditionEdition) -> bool {
+        self.detector.is_in(&self.field, value, edition)
+    }
 }
 
 /// A set of detectors.
@@ -80,7 +106,7 @@ impl DetectorSet {
 
 impl Detector {
     /// Each detector with its name in policies.
-    pub const NAMED: [(&'static str, Self); 9] = [
+    pub const NAMED: [(&'static str, Self); 10] = [
         ("secrets", Self::Secrets),
         ("secrets_v2", Self::SecretsV2),
         ("hidden", Self::Hidden),
@@ -90,12 +116,18 @@ impl Detector {
         ("ibans", Self::Ibans),
         ("cards_v2", Self::CardsV2),
         ("ibans_v2", Self::IbansV2),
+        ("redactions", Self::Redactions),
     ];
 
     /// Calls `show` for each match, from left to right. Matches never overlap or split an escape
     /// sequence.
     pub fn each(self, text: &str, show: &mut dyn FnMut(Range<usize>)) {
         self.each_by(ConditionEdition::default(), text, show);
+    }
+
+    /// Like [`Self::each`], for the value of a field with this name.
+    pub fn each_in_field(self, name: &str, text: &str, show: &mut dyn FnMut(Range<usize>)) {
+        self.each_in(ConditionEdition::default(), FieldContext::of_name(name), text, show);
     }
 
     /// Like [`Self::each`], as this edition of the conditions finds them.
@@ -105,11 +137,47 @@ impl Detector {
         text: &str,
         show: &mut dyn FnMut(Range<usize>),
     ) {
+        self.each_in(edition, FieldContext::default(), text, show);
+    }
+
+    /// An invisible character can split a match, and it can also be all that separates a match
+    /// from the word before it. So a text that has one is searched both with and without them.
+    pub(crate) fn each_in(
+        self,
+        edition: ConditionEdition,
+        context: FieldContext<'_>,
+        text: &str,
+        show: Show<'_>,
+    ) {
+        let search =
+            |text: &str, show: Show<'_>| self.each_as_written(edition, context, text, show);
+        if edition < ConditionEdition::Fourth || self == Self::Hidden {
+            return search(text, show);
+        }
+        let visible = Decoded::visible(text);
+        if !visible.has_escapes() {
+            return search(text, show);
+        }
+        let mut matches = Vec::new();
+        search(text, &mut |found| matches.push(found));
+        visible.search(search, &mut |found| matches.push(found));
+        merge(&mut matches);
+        matches.into_iter().for_each(show);
+    }
+
+    fn each_as_written(
+        self,
+        edition: ConditionEdition,
+        context: FieldContext<'_>,
+        text: &str,
+        show: Show<'_>,
+    ) {
+        let is_newest = edition >= ConditionEdition::Fourth;
         match self {
             Self::Emails => Decoded::of(text, Encodings::All).search(emails::each, show),
             Self::Cards | Self::CardsV2 => {
                 let search = CardSearch {
-                    is_v2: self == Self::CardsV2,
+                    is_v2: is_newest || self == Self::CardsV2,
                     skips_ibans: edition >= ConditionEdition::Third,
                 };
                 let text = cards::without_stripe_markers(text);
@@ -118,19 +186,38 @@ impl Detector {
             }
             Self::Ibans | Self::IbansV2 => {
                 let each = |text: &str, show: Show<'_>| {
-                    ibans::each(text.as_bytes(), self == Self::IbansV2, show);
+                    ibans::each(text.as_bytes(), is_newest || self == Self::IbansV2, show);
                 };
                 Decoded::of(text, Encodings::All).search(each, show);
             }
             Self::Hidden => hidden::each(text, show),
-            Self::Secrets => secrets::each(text, false, show),
-            Self::SecretsV2 => secrets::each(text, true, show),
+            Self::Redactions => Decoded::of(text, Encodings::All).search(each_mark, show),
+            Self::Secrets | Self::SecretsV2 if is_newest => secrets::each_in(context, text, show),
+            Self::Secrets => secrets::each(text, SecretList::First, show),
+            Self::SecretsV2 => secrets::each(text, SecretList::Second, show),
             Self::Urls => Decoded::of(text, Encodings::Markup).search(urls::each, show),
         }
     }
 
-    /// How many bytes of a text [`Self::each`] has to examine closely. If none, nothing matches.
+    /// How many bytes of a text [`Self::each`] has to examine closely. If none, nothing matches
+    /// in any edition.
     pub fn candidate_bytes(self, text: &str) -> usize {
+        self.candidate_bytes_in(FieldContext::default(), text)
+    }
+
+    pub(crate) fn candidate_bytes_in(self, context: FieldContext<'_>, text: &str) -> usize {
+        let as_written = self.candidate_bytes_as_written(context, text);
+        if self == Self::Hidden {
+            return as_written;
+        }
+        let visible = Decoded::visible(text);
+        if !visible.has_escapes() {
+            return as_written;
+        }
+        as_written + self.candidate_bytes_as_written(context, &visible.text)
+    }
+
+    fn candidate_bytes_as_written(self, context: FieldContext<'_>, text: &str) -> usize {
         let decoded = |encodings| Decoded::of(text, encodings).text;
         match self {
             Self::Emails => words_from(&decoded(Encodings::All), &emails::AT_SIGN),
@@ -139,22 +226,27 @@ impl Detector {
                 cards::candidate_bytes(&Decoded::of(&text, Encodings::All).text)
             }
             Self::Ibans | Self::IbansV2 => {
-                ibans::candidate_bytes(decoded(Encodings::All).as_bytes(), self == Self::IbansV2)
+                ibans::candidate_bytes(decoded(Encodings::All).as_bytes(), true)
             }
             Self::Hidden => hidden::candidates(text) * CANDIDATE_BYTES,
-            Self::Secrets => secrets::candidates(text, false) * CANDIDATE_BYTES,
-            Self::SecretsV2 => secrets::candidates(text, true) * CANDIDATE_BYTES,
+            Self::Redactions => {
+                Lazy::get(&MARKS).places(decoded(Encodings::All).as_bytes()).count()
+                    * CANDIDATE_BYTES
+            }
+            Self::Secrets | Self::SecretsV2 => secrets::candidate_bytes(context, text),
             Self::Urls => words_from(&decoded(Encodings::Markup), &urls::SCHEME_END),
         }
     }
 
-    /// Whether any string or key of a value has a match.
-    pub(crate) fn is_in(self, value: Value<'_>, edition: ConditionEdition) -> bool {
-        self.texts_of(value).any(|text| {
-            let mut found = false;
-            self.each_by(edition, &text, &mut |_| found = true);
-            found
-        })
+    /// Whether any string or key of a value has a match. `name` is that of the value's own field.
+    pub(crate) fn is_in(self, name: &str, value: Value<'_>, edition: ConditionEdition) -> bool {
+        let mut found = false;
+        self.each_text(FieldContext::of_name(name), value, &mut |context, text| {
+            if !found {
+                self.each_in(edition, context, text, &mut |_| found = true);
+            }
+        });
+        found
     }
 
     /// Only a card number can also be a JSON number.
@@ -162,10 +254,32 @@ impl Detector {
         matches!(self, Self::Cards | Self::CardsV2)
     }
 
-    /// The strings and keys of a value, and its numbers if they can match.
-    pub(crate) fn texts_of(self, value: Value<'_>) -> impl Iterator<Item = Cow<'_, str>> {
-        let numbers = self.reads_numbers().then(|| value.numbers()).into_iter().flatten();
-        value.strings().chain(numbers.map(Into::into))
+    /// Visits the strings and keys of a value, and its numbers if they can match.
+    pub(crate) fn each_text(
+        self,
+        context: FieldContext<'_>,
+        value: Value<'_>,
+        visit: &mut dyn FnMut(FieldContext<'_>, &str),
+    ) {
+        if matches!(self, Self::Secrets | Self::SecretsV2) {
+            return fields::each_string(value, context, &mut |context, string| {
+                visit(context, &string.as_str().unwrap_or_default());
+            });
+        }
+        // Names mean nothing to the other detectors, so they read the document's flat list.
+        for text in value.strings() {
+            visit(FieldContext::default(), &text);
+        }
+        if self.reads_numbers() {
+            value.numbers().for_each(|number| visit(FieldContext::default(), number));
+        }
+    }
+}
+
+fn each_mark(text: &str, show: Show<'_>) {
+    for start in Lazy::get(&MARKS).places(text.as_bytes()) {
+        let is_uri = after(text.as_bytes(), start).starts_with(REDACTED_URI.as_bytes());
+        show(start..start + if is_uri { REDACTED_URI.len() } else { REDACTION_MARK.len() });
     }
 }
 

@@ -9,21 +9,26 @@ pub enum ConditionEdition {
     /// Release 1.1.0.
     Second,
     /// The digits of a valid IBAN are no card number.
-    #[default]
     Third,
+    /// Each detector has its newest list, sees the names of fields, and looks through invisible
+    /// characters.
+    #[default]
+    Fourth,
 }
 
 impl ConditionEdition {
     /// The first cluster version that evaluates by the second edition.
     pub const SECOND_FROM: u16 = 28;
     pub const THIRD_FROM: u16 = 29;
-    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+    pub const FOURTH_FROM: u16 = 30;
+    pub const ALL: [Self; 4] = [Self::First, Self::Second, Self::Third, Self::Fourth];
 
     pub const fn of_cluster_version(version: u16) -> Self {
         match version {
             ..Self::SECOND_FROM => Self::First,
             Self::SECOND_FROM => Self::Second,
-            Self::THIRD_FROM.. => Self::Third,
+            Self::THIRD_FROM => Self::Third,
+            Self::FOURTH_FROM.. => Self::Fourth,
         }
     }
 }

@@ -99,7 +99,7 @@ impl CallInputs {
     }
 
     /// No input is known.
-    pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Third);
+    pub const UNKNOWN: &'static Self = Self::unknown(ConditionEdition::Fourth);
 
     /// Nothing is known about the caller or the time.
     pub const fn unknown(edition: ConditionEdition) -> &'static Self {
@@ -117,10 +117,12 @@ impl CallInputs {
         static FIRST: CallInputs = only(ConditionEdition::First);
         static SECOND: CallInputs = only(ConditionEdition::Second);
         static THIRD: CallInputs = only(ConditionEdition::Third);
+        static FOURTH: CallInputs = only(ConditionEdition::Fourth);
         match edition {
             ConditionEdition::First => &FIRST,
             ConditionEdition::Second => &SECOND,
             ConditionEdition::Third => &THIRD,
+            ConditionEdition::Fourth => &FOURTH,
         }
     }
 }

@@ -48,9 +48,15 @@ impl ValueLayout {
     /// The fields in documentation order. A validated text has no others.
     fn order(self) -> &'static [&'static str] {
         match self {
-            Self::Audit => {
-                &["level", "capture", "required", "denied_bytes_per_day", "clear", "tools"]
-            }
+            Self::Audit => &[
+                "level",
+                "capture",
+                "required",
+                "denied_bytes_per_day",
+                "large_bytes_per_day",
+                "clear",
+                "tools",
+            ],
             Self::AutoLock => &["denials", "within", "tools", "lock", "for"],
             Self::AuditTool => &["level", "capture", "required", "omit"],
             Self::Condition => &["path", "op", "value", "value_from"],

@@ -1,5 +1,7 @@
 //! Size limits of a policy. Exceeding one is reported with a specific finding.
 
+use crate::json::ProfileLimits;
+
 /// Bytes of a policy's text.
 pub const POLICY_BYTES: usize = 1 << 20;
 /// Values and keys of a policy, all together.
@@ -49,6 +51,14 @@ pub const LABELS: usize = 8;
 pub const LABEL_BYTES: usize = 32;
 /// Values and keys of an inspected message; a message with more is blocked.
 pub const RESULT_NODES: usize = 2_000_000;
+/// What the parser accepts in an inspected message, and in JSON within one of its strings.
+pub(crate) const RESULT_PROFILE: ProfileLimits = ProfileLimits {
+    document_bytes: usize::MAX,
+    depth: RESULT_DEPTH,
+    nodes: RESULT_NODES,
+    object_keys: RESULT_NODES,
+    ..ProfileLimits::CALL
+};
 /// Nesting depth of arrays and objects in an inspected message.
 pub const RESULT_DEPTH: u32 = 256;
 /// Bytes by which redactions may lengthen a message; beyond that it is blocked.
@@ -71,6 +81,8 @@ pub const AUTO_LOCKS: usize = 16;
 pub const LOCK_DENIALS: u32 = 100;
 /// The default of `audit.denied_bytes_per_day`.
 pub const DENIED_BYTES_PER_DAY: u64 = 1 << 30;
+/// The default of `audit.large_bytes_per_day`.
+pub const LARGE_BYTES_PER_DAY: u64 = 1 << 30;
 /// Entries of `sets`.
 pub const SETS: usize = 64;
 /// The default and highest `max` of a set.

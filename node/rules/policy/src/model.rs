@@ -11,7 +11,7 @@ use crate::amount::{AmountReading, AmountTest};
 use crate::audit::AuditSection;
 use crate::auto_lock::AutoLock;
 use crate::constant::{Constant, ScalarSet};
-use crate::detect::Detector;
+use crate::detect::{Detector, DetectorTest};
 use crate::external::CheckPlan;
 use crate::goregex::{Finder, GoRegex};
 use crate::known::SetDefinition;
@@ -55,6 +55,8 @@ pub enum LanguageVersion {
     /// The `conditions` of a limit, the detectors `cards_v2` and `ibans_v2`, and in a shell
     /// condition `flags`, the values of flags, `<subcommands>` and patterns that are SQL rules.
     Release1_2,
+    /// The detector `redactions`, `keep_links_of`, and `audit.large_bytes_per_day`.
+    Release2_0,
 }
 
 /// The whole document.
@@ -108,6 +110,8 @@ pub(crate) struct ResultRule {
     pub(crate) withholds: bool,
     /// The letters and digits at the end of a match that a redaction leaves.
     pub(crate) keep_last: u8,
+    /// The tools whose signed links the rule leaves alone.
+    pub(crate) keep_links_of: Vec<String>,
     pub(crate) on_deny: Option<Box<str>>,
 }
 
@@ -403,7 +407,7 @@ pub(crate) enum Predicate {
     /// Present, or absent if false.
     Exists(bool),
     Greater(Decimal),
-    Has(Detector),
+    Has(DetectorTest),
     /// Reads the caller or the time.
     Input(Box<InputTest>),
     /// A number without a fraction, or with one if false.

@@ -65,6 +65,14 @@ pub(crate) enum PathFault {
 }
 
 impl Path {
+    /// The name of the field that the path ends in, or of the list whose elements it selects.
+    pub(crate) fn last_key(&self) -> Option<&str> {
+        self.steps.iter().rev().find_map(|step| match step {
+            PathStep::Key { exact, .. } => Some(&**exact),
+            PathStep::Index(_) | PathStep::Every => None,
+        })
+    }
+
     /// Parses a path. The error includes its byte offset in `text`.
     pub(crate) fn parse(text: &str) -> Result<Self, (usize, PathFault)> {
         Self::parse_from(ARGUMENTS_ROOT, text)

@@ -17,13 +17,12 @@ use self::search::RuleSearch;
 use self::texts::{FieldFormat, Texts};
 use crate::compile::{Plan, Policy};
 use crate::cost;
+use crate::detect::REDACTED_URI;
 use crate::guardrail::Guardrail;
 use crate::json::{Json, push_quoted};
 use crate::limits::REDACTION_GROWTH_BYTES;
 use crate::model::{Find, ResultRule};
 
-/// The replacement for a `uri` field in which a rule found a match.
-const REDACTED_URI: &str = "about:redacted";
 const UNREADABLE: &str = "The answer can be read in two ways, or has too many parts to inspect.";
 
 /// The `results` rules and labels that apply to one call's messages.
@@ -31,7 +30,7 @@ const UNREADABLE: &str = "The answer can be read in two ways, or has too many pa
 pub struct Inspection<'p> {
     plans: [Option<&'p Plan>; 2],
     guardrails: &'p [Guardrail],
-    /// Selects the guardrails' rules.
+    /// The called tool, if the message belongs to one.
     tool: Option<&'p str>,
     /// Whether `plans` are those of a team's policy.
     is_of_team: bool,
@@ -86,20 +85,15 @@ pub enum Delivery {
 impl Policy {
     /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
-    pub fn inspection(&self, tool: Option<&str>) -> Inspection<'_> {
+    pub fn inspection<'p>(&'p self, tool: Option<&'p str>) -> Inspection<'p> {
         let plans = [tool.and_then(|tool| self.plan(tool)), Some(&self.star)];
-        Inspection { plans, guardrails: &[], tool: None, is_of_team: false }
+        Inspection { plans, guardrails: &[], tool, is_of_team: false }
     }
 }
 
 impl<'p> Inspection<'p> {
-    pub(crate) fn with_guardrails(
-        self,
-        guardrails: &'p [Guardrail],
-        tool: Option<&'p str>,
-        is_of_team: bool,
-    ) -> Self {
-        Self { guardrails, tool, is_of_team, ..self }
+    pub(crate) fn with_guardrails(self, guardrails: &'p [Guardrail], is_of_team: bool) -> Self {
+        Self { guardrails, is_of_team, ..self }
     }
 
     /// The rules whose result the guardrails' checks get, if that can differ from what the client
@@ -254,10 +248,14 @@ impl<'p> Inspection<'p> {
         self.guardrail_with(rule).map_or_else(|| rule.name.clone(), |it| it.rule_name(&rule.name))
     }
 
+    fn searches(self) -> Vec<RuleSearch<'p>> {
+        let rules = self.plans().flat_map(|plan| &plan.results);
+        rules.map(|rule| RuleSearch::new(rule, self.tool)).collect()
+    }
+
     fn by_rules(self, message: Option<DecodedMessage<'_>>) -> FilterOutcome {
         let json = message.as_ref().map(|message| message.json);
-        let rules = self.plans().flat_map(|plan| &plan.results);
-        let mut searches: Vec<RuleSearch<'p>> = rules.map(RuleSearch::new).collect();
+        let mut searches = self.searches();
         let (delivery, text_bytes) = match message {
             Some(message) => evaluate(message, &mut searches).unwrap_or_else(|rule| {
                 let reason = rule.on_deny.as_deref().filter(|text| !text.trim().is_empty());
@@ -303,14 +301,16 @@ fn evaluate<'p>(
     if let Some(first) = found.min_by_key(|search| !search.rule.withholds) {
         return Err(first.rule);
     }
+    let mut searches = Vec::from_iter(searches);
+    searches.sort_by_key(|search| search.runs_last());
     let (mut redacted, mut copied, mut grown) = (String::new(), 0, 0);
     for value in texts.values {
         let (span, mut text, mut is_changed) = (value.span, value.text, false);
-        for search in &mut *searches {
+        for search in &mut searches {
             if search.rule.withholds || (value.is_number && !search.reads_numbers()) {
                 continue;
             }
-            let Some(rest) = search.redact(&text) else {
+            let Some(rest) = search.redact(value.context, &text) else {
                 continue;
             };
             grown += rest.len().saturating_sub(text.len());

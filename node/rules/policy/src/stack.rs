@@ -285,11 +285,7 @@ impl PolicyStack {
     /// The rules and labels for a tool's responses; without a tool, only those under `*`.
     #[inline]
     pub fn inspection<'a>(&'a self, tool: Option<&'a str>) -> Inspection<'a> {
-        self.own.inspection(tool).with_guardrails(
-            self.guardrails(),
-            tool,
-            self.namespace().is_some(),
-        )
+        self.own.inspection(tool).with_guardrails(self.guardrails(), self.namespace().is_some())
     }
 
     /// See [`Policy::trusted_values`]. A guardrail has none.

@@ -10,10 +10,10 @@ use crate::decide::{for_each_value, holds_throughout};
 use crate::inputs::CallInputs;
 use crate::json::{Value, parse_any_numbers};
 use crate::known::SetDefinition;
-use crate::limits::TRUSTED_VALUES;
+use crate::limits::{RESULT_PROFILE, TRUSTED_VALUES};
 use crate::model::TrustedField;
 use crate::path::{Found, Path, read, root};
-use crate::results::reader::{LIMITS, ResultReader};
+use crate::results::reader::ResultReader;
 
 impl TrustedField {
     fn trusts(&self, row: Option<Value<'_>>, owner: Option<&str>) -> bool {
@@ -82,6 +82,7 @@ pub fn with_result_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -
         return Some(read(data));
     }
     let block = field("content").filter(|blocks| blocks.len() == 1)?.element(0)?;
-    let json = parse_any_numbers(block.get("text")?.as_str()?.into_owned(), &LIMITS).ok()?;
+    let json =
+        parse_any_numbers(block.get("text")?.as_str()?.into_owned(), &RESULT_PROFILE).ok()?;
     Some(read(json.root()))
 }

@@ -132,7 +132,7 @@ pub enum Cause {
     },
     /// The row of a `schema`, for a tool that has no usable one. Reason `no_schema`.
     NoSchema(u32),
-    /// The policy requires the arguments to be captured, and they cannot be. Rule
+    /// The arguments must be captured, and they cannot be. Rule
     /// `/audit/required`. Only in `Command::IntentWith`.
     NotCaptured(NotCaptured),
 }

@@ -8,6 +8,11 @@ use bytes::Bytes;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::RELEASE_2_0;
+use crate::limits;
+
+const DAY_US: u64 = 86_400_000_000;
+
 /// Which payloads are captured. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CaptureLevel {
@@ -42,22 +47,45 @@ impl CaptureLevel {
 pub struct CaptureSetting {
     /// Applies where a policy does not say otherwise.
     pub level: CaptureLevel,
-    /// A larger payload is not stored. At most `limits::PAYLOAD_BYTES`.
+    /// A larger payload is not stored. At most `limits::PAYLOAD_BYTES`, or
+    /// [`Self::REQUEST_LIMIT`].
     pub limit_bytes: u32,
     /// How long payloads are retained.
     pub retention_us: u64,
 }
 
 impl CaptureSetting {
-    /// A cluster's setting until it is first changed.
-    pub const OFF: Self = Self {
-        level: CaptureLevel::None,
-        limit_bytes: 256 << 10,
-        retention_us: 90 * 86_400_000_000,
-    };
+    /// The `limit_bytes` that stands for each node's limit on the size of a request.
+    pub const REQUEST_LIMIT: u32 = 0;
+    /// The default of `limit_bytes` before [`RELEASE_2_0`].
+    pub const FORMER_LIMIT_BYTES: u32 = 256 << 10;
 
-    /// The setting that a new cluster is given.
-    pub const NEW_CLUSTER: Self = Self { level: CaptureLevel::Arguments, ..Self::OFF };
+    /// A cluster's setting until it is first changed.
+    #[must_use]
+    pub const fn off(version: u16) -> Self {
+        let is_former = version < RELEASE_2_0;
+        Self {
+            level: CaptureLevel::None,
+            limit_bytes: if is_former { Self::FORMER_LIMIT_BYTES } else { Self::REQUEST_LIMIT },
+            retention_us: 90 * DAY_US,
+        }
+    }
+
+    /// The setting that a new cluster is given. A quarter is audited after it has ended, so its
+    /// first arguments must outlast it by far.
+    #[must_use]
+    pub const fn new_cluster(version: u16) -> Self {
+        Self { level: CaptureLevel::Arguments, retention_us: 180 * DAY_US, ..Self::off(version) }
+    }
+
+    /// The size of the largest payload that a node with this limit on requests stores.
+    #[must_use]
+    pub fn limit_under(self, request_bytes: usize) -> usize {
+        match self.limit_bytes {
+            Self::REQUEST_LIMIT => request_bytes.min(limits::PAYLOAD_BYTES),
+            bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+        }
+    }
 }
 
 /// A payload that was to be captured.
@@ -75,7 +103,7 @@ pub enum NotCaptured {
     TooLarge,
     /// The grant has no key for the day: it was erased, or there is no room for it.
     NoKey,
-    /// The call was denied, and its grant has used up the day's budget for such payloads.
+    /// The grant has used up the day's budget for large payloads, or for those of denied calls.
     OverBudget,
 }
 

@@ -13,8 +13,8 @@ use super::{
     AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
     EVIDENCE, GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom,
     IssuerProof, KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1,
-    RELEASE_1_2, RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status,
-    TOOL_CONTROL, VAULT, ValueUse,
+    RELEASE_1_2, RELEASE_2_0, RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling,
+    SignedIn, Status, TOOL_CONTROL, VAULT, ValueUse,
 };
 use super::{CheckReport, RuleFacts};
 
@@ -54,6 +54,8 @@ pub enum IntentField {
     Facts(CallId, Box<RuleFacts>),
     /// For a call that supplies input, and is the only call of its intent.
     Continuation(Box<ContinuationDigests>),
+    /// This call's payload is large, and counts against this many bytes a day.
+    LargeBudget(CallId, u64),
 }
 
 /// Ties a request that supplies input to an approval.
@@ -117,6 +119,7 @@ impl IntentField {
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
             Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) | Self::Facts(..) => RELEASE_1_1,
             Self::Continuation(_) => RELEASE_1_2,
+            Self::LargeBudget(..) => RELEASE_2_0,
         }
     }
 }
@@ -147,6 +150,7 @@ pub struct IntentParts {
     pub sender: Option<Box<SenderEvidence>>,
     pub auto_locks: Vec<AutoLockRule>,
     pub denied_budgets: Vec<(CallId, u64)>,
+    pub large_budgets: Vec<(CallId, u64)>,
     pub contexts: Vec<(CallId, CallContext)>,
     pub rule_options: BTreeMap<(CallId, u32), RuleOptions>,
     pub named_approvers: Vec<(CallId, u32, Box<NamedApprovers>)>,
@@ -178,6 +182,7 @@ impl IntentParts {
             sender: None,
             auto_locks: Vec::new(),
             denied_budgets: Vec::new(),
+            large_budgets: Vec::new(),
             contexts: Vec::new(),
             rule_options: BTreeMap::new(),
             named_approvers: Vec::new(),
@@ -198,6 +203,7 @@ impl IntentParts {
                 IntentField::Sender(sender) => parts.sender = Some(sender),
                 IntentField::AutoLock(rule) => parts.auto_locks.push(rule),
                 IntentField::DeniedBudget(call, bytes) => parts.denied_budgets.push((call, bytes)),
+                IntentField::LargeBudget(call, bytes) => parts.large_budgets.push((call, bytes)),
                 IntentField::Context(call, context) => parts.contexts.push((call, context)),
                 IntentField::Rule(call, options) => {
                     parts.rule_options.insert((call, options.rule), options);

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::{
-    ENDPOINTS, GARBAGE_COLLECTION, HOOKS, RELEASE_1_2, SANDBOX, SENDERS, SERVER_OPTIONS,
-    STDIO_SERVERS, ServerId,
+    ENDPOINTS, GARBAGE_COLLECTION, HOOKS, RELEASE_1_2, RELEASE_2_0, ReachOrigin, SANDBOX, SENDERS,
+    SERVER_OPTIONS, STDIO_SERVERS, ServerId, is_plain_remote,
 };
 
 /// Creates or updates a server.
@@ -171,6 +171,8 @@ pub enum ServerOption {
     SignRequests,
     /// A reference to the stored credential with the client certificate and its key.
     ClientCertificate(SmolStr),
+    /// The server gets its credentials although it is on another machine and has no TLS.
+    PlainHttp(ReachOrigin),
 }
 
 impl Upstream {
@@ -182,6 +184,7 @@ impl Upstream {
             Self::Stdio { .. } => STDIO_SERVERS,
             Self::Endpoint { .. } => ENDPOINTS,
             Self::Passing { .. } => GARBAGE_COLLECTION,
+            Self::Extended { .. } if self.plain_http().is_some() => RELEASE_2_0,
             Self::Extended { .. }
                 if self.signs_requests() || self.client_certificate().is_some() =>
             {
@@ -266,7 +269,9 @@ impl Upstream {
     pub fn ca(&self) -> Option<&str> {
         self.options().iter().find_map(|option| match option {
             ServerOption::Ca(pem) => Some(pem.as_str()),
-            ServerOption::SignRequests | ServerOption::ClientCertificate(_) => None,
+            ServerOption::SignRequests
+            | ServerOption::ClientCertificate(_)
+            | ServerOption::PlainHttp(_) => None,
         })
     }
 
@@ -281,8 +286,47 @@ impl Upstream {
     pub fn client_certificate(&self) -> Option<&str> {
         self.options().iter().find_map(|option| match option {
             ServerOption::ClientCertificate(reference) => Some(reference.as_str()),
-            ServerOption::Ca(_) | ServerOption::SignRequests => None,
+            ServerOption::Ca(_) | ServerOption::SignRequests | ServerOption::PlainHttp(_) => None,
         })
+    }
+
+    /// Why the server may get credentials over plain HTTP, if it may.
+    #[must_use]
+    pub fn plain_http(&self) -> Option<ReachOrigin> {
+        self.options().iter().find_map(|option| match option {
+            ServerOption::PlainHttp(origin) => Some(*origin),
+            ServerOption::Ca(_)
+            | ServerOption::SignRequests
+            | ServerOption::ClientCertificate(_) => None,
+        })
+    }
+
+    /// Whether a credential or a user's token would cross the network unencrypted. `has_oauth`
+    /// says whether the gateway adds OAuth tokens to the server's requests.
+    #[must_use]
+    pub fn exposes_credentials(&self, has_oauth: bool) -> bool {
+        let Some(url) = self.url().filter(|url| is_plain_remote(url)) else {
+            return false;
+        };
+        let in_url = url.contains("{stored:") || url.contains("{own:");
+        let in_header = self.headers().iter().any(|(_, value)| !value.starts_with("text:"));
+        has_oauth || in_url || in_header || !self.passed().is_empty() || self.signs_requests()
+    }
+
+    /// The same HTTP server with one more option.
+    #[must_use]
+    pub fn with_option(&self, option: ServerOption) -> Self {
+        let Some(url) = self.url() else {
+            return self.clone();
+        };
+        Self::Extended {
+            url: url.into(),
+            headers: self.headers().to_vec(),
+            transport: self.transport(),
+            networks: self.networks().to_vec(),
+            passed: self.passed().to_vec(),
+            options: self.options().iter().cloned().chain([option]).collect(),
+        }
     }
 
     /// `None` for a stdio server or a hooks server.

@@ -21,7 +21,7 @@ impl State {
     /// The most bytes of arguments that can be approved.
     #[must_use]
     pub fn approval_bytes_max(&self) -> usize {
-        let captured = usize::try_from(self.capture().limit_bytes).unwrap_or(usize::MAX);
+        let captured = self.capture().limit_under(limits::APPROVAL_BYTES);
         let wanted = if self.version() >= RELEASE_1_1 { captured } else { 0 };
         wanted.clamp(SMALL_PART_BYTES, limits::APPROVAL_BYTES)
     }

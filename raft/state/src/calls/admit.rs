@@ -361,6 +361,7 @@ impl State {
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
                 self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
             }
+            self.charge_large_payload(entry, recorded.parts, element.call);
             let (call, t) = (element.call, entry.t);
             self.open_insert(OpenCall {
                 call,
@@ -406,7 +407,10 @@ impl State {
                 message: ruling.message.as_deref(),
             };
             let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
-            // An approver may need the arguments.
+            // An approver may need the arguments, so they count like those of a call that runs.
+            if ruling.request.is_some() {
+                self.charge_large_payload(entry, recorded.parts, call);
+            }
             let is_over_budget = ruling.request.is_none()
                 && !self.charge_denied_payload(entry, recorded.parts, call);
             let index =

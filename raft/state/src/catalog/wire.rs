@@ -40,6 +40,7 @@ pub(crate) fn is_brief(command: &Command) -> bool {
         | Command::NodeStop { .. }
         | Command::Settle { .. }
         | Command::Version { .. }
+        | Command::ServerKeysMove(..)
         | Command::User(_)
         | Command::Vault(_)
         | Command::Team(_) => false,
@@ -88,6 +89,8 @@ impl<'a> StateChange<'a> {
             | Command::Version { .. } => ROUTINE,
             // These begin on the nodes before their commands exist, and are approved as actions.
             Command::LogKeyRotate(_) | Command::AdminTokenRotate(_) => ROUTINE,
+            // Only the leader proposes it, and the server gets what it got before.
+            Command::ServerKeysMove(..) => ROUTINE,
             // Creating the join token needed approval.
             Command::Join(_) => ROUTINE,
             // These come only from a node's own machine.

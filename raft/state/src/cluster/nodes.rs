@@ -11,7 +11,7 @@ use tollbook_audit::record::NodeRecord;
 use super::genesis::too_large;
 use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::{BatchProposer, Entry};
-use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, RELEASE_1_2, USER_IDS};
+use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, RELEASE_1_2, RELEASE_2_0, USER_IDS};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::{NodeBoot, Row};
 use crate::topics::Topic;
@@ -178,6 +178,9 @@ impl State {
         };
         let side = |version: u16| crate::audit::describe::single("version", format!("{version}"));
         self.described_change(entry, &(side(current), side(version)), &change);
+        if reaches(RELEASE_2_0) {
+            self.leave_former_defaults(entry);
+        }
         if reaches(PAYLOADS) || reaches(USER_IDS) {
             self.baseline_after_upgrade(entry);
         }

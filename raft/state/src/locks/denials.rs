@@ -1,5 +1,5 @@
-//! Contains a grant whose calls are denied: places automatic locks, and limits the bytes that the
-//! payloads of its denied calls take.
+//! Contains a grant: places automatic locks when its calls are denied, and limits the bytes that
+//! the payloads of its denied calls and its large payloads take.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -13,6 +13,7 @@ use tollbook_audit::namespaces::team_in;
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::text;
+use crate::codec::{CodecError, decode, encode};
 use crate::command::{
     AutoLockRule, CallId, Captured, DenialThreshold, GrantId, IntentParts, LockId, LockSource,
     LockTarget, LockTerms, Micros,
@@ -21,14 +22,50 @@ use crate::command::{TeamObject, split_row};
 use crate::rows::Row;
 use crate::{GATEWAY_ACTOR, State, limits};
 
-/// What is counted of one grant's denied calls.
+/// What is counted of one grant's denied calls and large payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DenialCounts {
     /// For each threshold of the grant's policies, the times of the denials in its window.
     recent: BTreeMap<DenialThreshold, Vec<u64>>,
-    /// The day that `payload_bytes` is about, since the Unix epoch.
+    /// The day that the counts of bytes are about, since the Unix epoch.
     day: u32,
     payload_bytes: u64,
+    /// In the row it follows the other fields, unless it is 0.
+    #[serde(skip)]
+    large_bytes: u64,
+}
+
+impl DenialCounts {
+    pub(crate) fn to_row(&self, grant: GrantId) -> Vec<u8> {
+        match self.large_bytes {
+            0 => encode(&(grant, self)),
+            large_bytes => encode(&(grant, self, large_bytes)),
+        }
+    }
+
+    pub(crate) fn from_row(row: &[u8]) -> Result<(GrantId, Self), CodecError> {
+        let with_large = |(grant, counts, large_bytes)| (grant, Self { large_bytes, ..counts });
+        decode(row).or_else(|_trailing| decode(row).map(with_large))
+    }
+
+    /// Forgets the bytes of an earlier day.
+    const fn on_day(&mut self, day: u32) -> &mut Self {
+        if self.day != day {
+            self.day = day;
+            self.payload_bytes = 0;
+            self.large_bytes = 0;
+        }
+        self
+    }
+}
+
+/// The size of a call's payload and the bytes a day that it counts against, if it is in `budgets`.
+fn budgeted(parts: &IntentParts, budgets: &[(CallId, u64)], call: CallId) -> Option<(u64, u64)> {
+    let (_, budget) = budgets.iter().find(|(of, _)| *of == call)?;
+    match parts.payloads.iter().find(|(of, _)| *of == call)? {
+        (_, Captured::Stored(payload)) => Some((payload.0.len() as u64, *budget)),
+        (_, Captured::Missing(_)) => None,
+    }
 }
 
 fn micros_of(seconds: u32) -> u64 {
@@ -135,21 +172,51 @@ impl State {
         parts: &IntentParts,
         call: CallId,
     ) -> bool {
-        let budget = parts.denied_budgets.iter().find(|(of, _)| *of == call);
-        let payload = parts.payloads.iter().find(|(of, _)| *of == call);
-        let (Some((_, budget)), Some((_, Captured::Stored(payload)))) = (budget, payload) else {
+        let Some((bytes, budget)) = budgeted(parts, &parts.denied_budgets, call) else {
             return true;
         };
         let (grant, day) = (self.whole_grant(parts.asked.intent.grant), day_of(entry.t));
         let today = self.denials.get(&grant).filter(|counts| counts.day == day);
         let used = today.map_or(0, |counts| counts.payload_bytes);
-        let total = used.saturating_add(payload.0.len() as u64);
-        if total <= *budget {
-            let counts = self.denials.get_or_default(grant);
-            (counts.day, counts.payload_bytes) = (day, total);
+        let total = used.saturating_add(bytes);
+        if total <= budget {
+            self.denials.get_or_default(grant).on_day(day).payload_bytes = total;
             entry.touch(Row::Denials(grant));
         }
-        total <= *budget
+        total <= budget
+    }
+
+    /// The calls of an intent whose large payloads do not fit into their grant's budget.
+    pub(crate) fn over_large_budget(&self, parts: &IntentParts, t: Micros) -> Vec<CallId> {
+        let grant = self.whole_grant(parts.asked.intent.grant);
+        let today = self.denials.get(&grant).filter(|counts| counts.day == day_of(t));
+        let mut used = today.map_or(0, |counts| counts.large_bytes);
+        let mut over = Vec::new();
+        for (call, _) in &parts.large_budgets {
+            let Some((bytes, budget)) = budgeted(parts, &parts.large_budgets, *call) else {
+                continue;
+            };
+            match used.saturating_add(bytes) {
+                total if total <= budget => used = total,
+                _ => over.push(*call),
+            }
+        }
+        over
+    }
+
+    /// Charges the payload of a call that runs or waits for approval to its grant, if it is large.
+    pub(crate) fn charge_large_payload(
+        &mut self,
+        entry: &mut Entry,
+        parts: &IntentParts,
+        call: CallId,
+    ) {
+        if let Some((bytes, _)) = budgeted(parts, &parts.large_budgets, call) {
+            let grant = self.whole_grant(parts.asked.intent.grant);
+            let counts = self.denials.get_or_default(grant).on_day(day_of(entry.t));
+            counts.large_bytes = counts.large_bytes.saturating_add(bytes);
+            entry.touch(Row::Denials(grant));
+        }
     }
 
     /// The grant of which this one is a part, or else itself.

@@ -14,7 +14,7 @@ use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
-use crate::command::{GuardrailScope, TeamObject};
+use crate::command::{GuardrailScope, RELEASE_2_0, TeamObject};
 use crate::command::{
     ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
 };
@@ -27,6 +27,10 @@ impl State {
     pub(crate) fn server_put(&mut self, entry: &mut Entry, put: ServerPut) -> CommandResult {
         if let Err(rejection) = check(&put) {
             return CommandResult::Rejected(rejection);
+        }
+        // A change that was proposed before the upgrade can still be approved after it.
+        if self.version() >= RELEASE_2_0 && self.needs_plain_http(put.server, &put.upstream) {
+            return CommandResult::Rejected(Rejection::PlainHttp);
         }
         let old = self.servers.get(&put.server);
         let revision = old.map_or(0, |server| server.revision);
@@ -160,12 +164,13 @@ impl State {
             Transport::Events => "sse",
         };
         // Every option has its field, even if it is not set, so that the fields keep their order.
-        let [mut ca, mut signs, mut certificate] = <[String; 3]>::default();
+        let [mut ca, mut signs, mut certificate, mut plain_http] = <[String; 4]>::default();
         for option in upstream.options() {
             match option {
                 ServerOption::Ca(pem) => ca = hex(&Sha256::digest(pem.as_str())),
                 ServerOption::SignRequests => signs = "true".into(),
                 ServerOption::ClientCertificate(name) => certificate = name.as_str().into(),
+                ServerOption::PlainHttp(origin) => plain_http = origin.recorded().into(),
             }
         }
         fields.extend([
@@ -177,6 +182,7 @@ impl State {
             ("ca_sha256", ca),
             ("sign_requests", signs),
             ("client_certificate", certificate),
+            ("plain_http", plain_http),
         ]);
         fields
     }
@@ -199,7 +205,12 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
     let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
-    let kinds = [upstream.ca().is_some(), upstream.signs_requests(), certificate.is_some()];
+    let kinds = [
+        upstream.ca().is_some(),
+        upstream.signs_requests(),
+        certificate.is_some(),
+        upstream.plain_http().is_some(),
+    ];
     let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
     too_large("options", upstream.options().len(), kinds)?;
     too_large("client certificate", certificate.map_or(0, str::len), limits::NAME_BYTES)?;

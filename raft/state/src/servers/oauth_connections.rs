@@ -10,10 +10,11 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
-    Connector, CredentialId, CredentialPut, CredentialVersion, Micros, ServerId, SignInEnd,
+    Connector, CredentialId, CredentialPut, CredentialVersion, Micros, RELEASE_2_0, ServerId,
+    SignInEnd,
 };
 use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
-use crate::effects::CommandResult;
+use crate::effects::{CommandResult, Rejection};
 use crate::rows::oauth::{OAuthRow, PROVIDER_TOKENS, RenewalLease, client_secret, server_tokens};
 use crate::rows::{Credential, Row};
 use crate::{State, limits};
@@ -64,8 +65,15 @@ impl State {
         within("url", connector.url.len(), limits::URL_BYTES)?;
         within("settings", connector.settings.len(), limits::OAUTH_TEXT_BYTES)?;
         let server = connector.server;
-        let name = self.server(&server).ok_or(CommandResult::NotFound)?.name.clone();
+        let stored = self.server(&server).ok_or(CommandResult::NotFound)?;
+        let name = stored.name.clone();
         // Validate everything first, so that a rejected command leaves the old connection intact.
+        let is_exposed = stored.upstream.url() == Some(&connector.url)
+            && stored.upstream.exposes_credentials(true)
+            && stored.upstream.plain_http().is_none();
+        if is_exposed && self.version() >= RELEASE_2_0 {
+            return Err(Rejection::PlainHttp.into());
+        }
         credentials.iter().try_for_each(|put| self.check_sealed(put))?;
         let bytes = credentials.iter().map(|put| put.sealed.len()).sum();
         self.check_credential_room(&server_tokens(&server), credentials.len(), bytes)?;

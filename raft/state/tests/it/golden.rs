@@ -348,6 +348,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::inputs::commands())
         .chain(crate::sandbox::commands())
         .chain(crate::sandbox::process_commands())
+        .chain(crate::upgrade::commands())
         .chain(crate::software::commands())
         .chain(crate::scim::commands())
         .chain(crate::reviews::commands())
@@ -385,6 +386,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::Check(_)
             | Command::MarksRestore { .. }
             | Command::ProcessRestart { .. }
+            | Command::ServerKeysMove(..)
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)

@@ -100,6 +100,8 @@ mod tools;
 #[cfg(test)]
 mod two_person;
 #[cfg(test)]
+mod upgrade;
+#[cfg(test)]
 mod user_ids;
 #[cfg(test)]
 mod users;

@@ -9,8 +9,8 @@ use tollbook_audit::limits::PAYLOAD_BYTES_MAX;
 use tollbook_audit::record::PayloadRef;
 use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{
-    AdmissionControls, Batch, CaptureSetting, Captured, Cause, Ciphertext, Command, Element,
-    GARBAGE_COLLECTION, Handle, InspectionSummary, IntentField, NotCaptured, OutcomeField,
+    AdmissionControls, Batch, CaptureLevel, CaptureSetting, Captured, Cause, Ciphertext, Command,
+    Element, GARBAGE_COLLECTION, Handle, InspectionSummary, IntentField, NotCaptured, OutcomeField,
     PAYLOADS, Status,
 };
 use tollbook_state::{CommandResult, GATEWAY_ACTOR, PayloadWrite, Rejection};
@@ -32,8 +32,12 @@ fn answered(id: u8, payload: Captured) -> Command {
     Command::OutcomeWith(ended(call(id), Status::Ok), vec![OutcomeField::Payload(payload)])
 }
 
+const fn capturing() -> CaptureSetting {
+    CaptureSetting { level: CaptureLevel::Arguments, ..CaptureSetting::off(PAYLOADS) }
+}
+
 fn capture_put() -> Command {
-    Command::CapturePut { actor: "admin".into(), setting: CaptureSetting::NEW_CLUSTER }
+    Command::CapturePut { actor: "admin".into(), setting: capturing() }
 }
 
 /// The file, offset and bytes of each write.
@@ -166,21 +170,21 @@ fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
 #[test]
 fn a_change_of_the_setting_is_recorded_once() {
     let mut world = World::of_version(PAYLOADS);
-    assert_eq!(world.state.capture(), CaptureSetting::OFF);
+    assert_eq!(world.state.capture(), CaptureSetting::off(PAYLOADS));
     world.run(vec![capture_put(), capture_put()]);
-    assert_eq!(world.state.capture(), CaptureSetting::NEW_CLUSTER);
+    assert_eq!(world.state.capture(), capturing());
     let changes = world.of_kind("admin");
     assert_eq!(changes.iter().filter(|it| it["action"] == "capture_set").count(), 1);
 }
 
 #[test]
 fn the_gateway_sets_only_the_first_setting_and_expires_no_payload_with_it() {
-    let short = CaptureSetting { retention_us: 1_000_000, ..CaptureSetting::OFF };
+    let short = CaptureSetting { retention_us: 1_000_000, ..CaptureSetting::off(PAYLOADS) };
     let by_gateway = || Command::CapturePut { actor: GATEWAY_ACTOR.into(), setting: short };
     for (earlier, expected) in [
         (vec![], short),
-        (vec![capture_put()], CaptureSetting::NEW_CLUSTER),
-        (vec![asked(vec![allow(1, vec![])])], CaptureSetting::OFF),
+        (vec![capture_put()], capturing()),
+        (vec![asked(vec![allow(1, vec![])])], CaptureSetting::off(PAYLOADS)),
     ] {
         let mut world = World::of_version(PAYLOADS);
         for command in earlier.into_iter().chain([by_gateway()]) {

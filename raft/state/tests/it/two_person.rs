@@ -8,7 +8,7 @@ use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
-    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_1_2, STALE_CHANGES,
+    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0, STALE_CHANGES,
     ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, UserCommand,
     VaultCommand,
 };
@@ -37,7 +37,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
-    Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan";
+    Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -58,7 +58,7 @@ const GROUPS: [&str; 16] = [
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
 pub(crate) fn strict() -> World {
-    let mut world = World::of_version(RELEASE_1_2);
+    let mut world = World::of_version(RELEASE_2_0);
     world.run(vec![
         assign(role("root", StaffRole::Administrator, &[])),
         assign(role("bob", StaffRole::Approver, &[])),

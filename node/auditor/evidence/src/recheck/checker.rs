@@ -358,7 +358,11 @@ impl<'h> CallChecker<'h> {
         }
         let is_unstored = intent.payload_missing.is_some()
             || (intent.has_arguments() && intent.payload.is_none());
-        if is_unstored && policy.capture(intent.tool.as_deref()).required {
+        let is_oversized =
+            matches!(intent.payload_missing.as_deref(), Some("too_large" | "over_budget"));
+        if (is_unstored && policy.capture(intent.tool.as_deref()).required)
+            || (is_oversized && self.evaluator.requires_capture(intent.t))
+        {
             let reason = "the rule `/audit/required` denies a call whose arguments are not stored";
             found.violates(ViolationKind::Rule, reason);
         }

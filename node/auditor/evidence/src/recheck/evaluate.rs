@@ -9,9 +9,10 @@ use tollbook_policy::PolicyStack;
 use tollbook_policy::StackLayer;
 use tollbook_policy::json::{self, Json, TapeBuffers};
 use tollbook_policy::{
-    Cause, ConditionEdition, LanguageVersion, MethodDecision, Permit, Pin, Policy, Schema,
-    ToolDefinition, Verdict, call_digest,
+    Cause, ConditionEdition, MethodDecision, Permit, Pin, Policy, Schema, ToolDefinition, Verdict,
+    call_digest,
 };
+use tollbook_state::command::RELEASE_2_0;
 
 use super::inputs;
 use super::records::{CUT, CheckedIntent};
@@ -150,14 +151,23 @@ impl<'h> CallEvaluator<'h> {
         let mut inputs = inputs::recorded(intent, (policy, tool), found)?;
         let json = self.parse(intent, policy, arguments, found)?;
         let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
-        let decisions = self.editions(policy, intent.t).map(|edition| {
-            inputs.edition = edition;
-            policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs)
-        });
-        let (verdict, layer) = decisions.min_by_key(|(verdict, _)| match verdict {
+        let strictness = |verdict: &Verdict| match verdict {
             Verdict::Allow(permit) => permit.deferred().len(),
             Verdict::Deny(_) => usize::MAX,
-        })?;
+        };
+        let mut mildest: Option<(Verdict, _)> = None;
+        for edition in self.editions(intent.t) {
+            inputs.edition = edition;
+            let decision = policy.decide_with(tool, Some(json.root()), Pin::Free(schema), &inputs);
+            let found = strictness(&decision.0);
+            if mildest.as_ref().is_none_or(|(verdict, _)| found < strictness(verdict)) {
+                mildest = Some(decision);
+            }
+            if found == 0 {
+                break;
+            }
+        }
+        let (verdict, layer) = mildest?;
         self.spare.recycle(json);
         match verdict {
             Verdict::Allow(permit) => Some(permit),
@@ -168,21 +178,17 @@ impl<'h> CallEvaluator<'h> {
         }
     }
 
+    /// Whether a call of this time was denied if its arguments were too large to capture.
+    pub(crate) fn requires_capture(&self, t: u64) -> bool {
+        self.history.cluster_version(t.saturating_sub(IN_FLIGHT_US)) >= Some(RELEASE_2_0)
+    }
+
     /// The editions by which a call of this time may have been evaluated, newest first. There are
     /// several just after an upgrade, and if the records do not show the cluster version.
-    fn editions(
-        &self,
-        policy: &PolicyStack,
-        t: u64,
-    ) -> impl Iterator<Item = ConditionEdition> + use<> {
+    fn editions(&self, t: u64) -> impl Iterator<Item = ConditionEdition> + use<> {
         let at = |t| self.history.cluster_version(t).map(ConditionEdition::of_cluster_version);
         let newest = at(t).unwrap_or_default();
-        let oldest =
-            if policy.policies().all(|it| it.language() < LanguageVersion::ParsedConditions) {
-                newest
-            } else {
-                at(t.saturating_sub(IN_FLIGHT_US)).unwrap_or(ConditionEdition::First)
-            };
+        let oldest = at(t.saturating_sub(IN_FLIGHT_US)).unwrap_or(ConditionEdition::First);
         ConditionEdition::ALL.into_iter().rev().filter(move |it| (oldest..=newest).contains(it))
     }
 

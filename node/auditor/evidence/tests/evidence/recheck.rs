@@ -26,7 +26,7 @@ use tollbook_evidence::recheck::{
     RecheckEvent, RecheckReport, RecheckResult, UncheckedReason, Violation, ViolationKind, recheck,
 };
 
-use self::signed_log::{SERVER, SignedLog, TestCall, write_identity};
+use self::signed_log::{SERVER, SignedLog, TestCall, TestPayload, write_identity};
 
 const SECOND: u64 = 1_000_000;
 const HOUR: u64 = 3_600 * SECOND;
@@ -439,7 +439,7 @@ fn a_call_under_an_expired_grant_is_found() {
 #[test]
 fn unknown_arguments_are_never_reported_as_fine() {
     let mut s = Scenario::new();
-    s.run(TestCall { is_uncaptured: true, ..call("refund", r#"{"amount":12000}"#) });
+    s.run(TestCall { payload: TestPayload::Uncaptured, ..call("refund", r#"{"amount":12000}"#) });
     s.run(call("refund", r#"{"amount":12000}"#));
     // No rule reads this tool's arguments.
     s.run(call("browse", r#"{"page":1}"#));
@@ -486,7 +486,7 @@ fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
     s.log.until = Some(Micros(s.log.now()));
     // The export ends before this reset, which the next call relies on.
     s.log.admin(("owner_review", "anna", "public: reviewed"), 50, &[]);
-    s.run(TestCall { is_uncaptured: true, ..call("send", "{}") });
+    s.run(TestCall { payload: TestPayload::Uncaptured, ..call("send", "{}") });
     let (report, found) = s.recheck(Some(ANNA));
     assert!(found.is_empty(), "{found:?}");
     assert_eq!(report.exit_code(), 0, "{report}");
@@ -524,7 +524,22 @@ fn a_call_whose_required_capture_was_skipped_is_found() {
     let required = POLICY.replace(r#""hide""#, r#""audit": {"required": true}, "hide""#);
     s.log.apply_policy(&required);
     s.run(call("browse", r#"{"page":1}"#));
-    let id = s.run(TestCall { is_uncaptured: true, ..call("browse", r#"{"page":2}"#) });
+    let id =
+        s.run(TestCall { payload: TestPayload::Uncaptured, ..call("browse", r#"{"page":2}"#) });
+    s.assert_finds(&id, ViolationKind::Rule, "/audit/required");
+}
+
+#[test]
+fn from_version_30_on_a_call_that_ran_without_its_large_arguments_is_found() {
+    let mut s = Scenario::new();
+    let oversized =
+        || TestCall { payload: TestPayload::TooLarge, ..call("browse", r#"{"page":2}"#) };
+    s.run(oversized());
+    s.log.admin(("version", "log", ""), 30, &[("version", "29", "30")]);
+    // It may have been evaluated before the version rose.
+    s.run(oversized());
+    s.log.wait(120_000_000);
+    let id = s.run(oversized());
     s.assert_finds(&id, ViolationKind::Rule, "/audit/required");
 }
 

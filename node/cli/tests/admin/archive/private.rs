@@ -26,7 +26,7 @@ impl Archiving {
 fn secrets_in_definitions_and_profiles_are_erasable_and_a_suspension_is_not() {
     let mut it = Archiving::with(1, SSO_LISTENER);
     let [query, path, destination, name, external] = CANARIES;
-    it.fixture.run(&format!("server add keyed --url http://127.0.0.1:9/{path}?key={query}"), 0);
+    it.fixture.run(&format!("server add keyed --url http://127.0.0.1:9/{path}?tenant={query}"), 0);
     let url = format!("http://127.0.0.1:9/{destination}");
     it.fixture.run(&format!("destination add siem --type http --url {url}"), 0);
     it.fixture.run("scim enable", 0);

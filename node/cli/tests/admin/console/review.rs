@@ -152,10 +152,7 @@ fn other_changes_show_what_they_affect_and_no_secret() {
     agent.list();
     let url = mock::serve(|_| mock::response(200, "", ""));
     fixture.run(&format!("destination add d --type http --url {url} --credential c"), 0);
-    fixture.server("t --header X-Api-Key:text:canary-91b2", &[json!([])]);
     require_approval(&fixture);
-    let file = fixture.file("c.json", &json!({"servers": {"t": {"url": url}}}));
-    review(&fixture, &format!("apply {file}"), &["<redacted>"]);
     review(
         &fixture,
         &format!("server set s --url {url}"),

@@ -234,8 +234,9 @@ fn a_server_that_the_approver_would_see_only_in_part_is_refused() {
     let fixture = ClusterFixture::of(1, "");
     let ([root, ..], _) = make_strict(&fixture);
     let url = "http://127.0.0.1:9/elsewhere/mcp?token=9/elsewhere/mcp";
-    let said = fixture.run(&format!("server add s --url {url} {root}"), 2);
-    assert_has(&said, "could not see this whole definition");
+    assert_has(&fixture.run(&format!("server add s --url {url} {root}"), 2), "plain text in `url`");
+    let twice = "--url http://127.0.0.1:9/ --header X-A:text:1 --header X-A:text:2";
+    assert_has(&fixture.run(&format!("server add s {twice} {root}"), 2), "could not see all of");
 }
 
 #[test]

@@ -216,7 +216,7 @@ fn the_bundle_has_reports_and_no_secret() {
     let value = node.write("value", "upstream-credential-canary");
     chmod(&value, 0o600);
     node.json(&format!("credential set key --from file:{value}"));
-    node.json("server add s --url http://127.0.0.1:9/mcp?key=query-canary");
+    node.json("server add s --url http://127.0.0.1:9/mcp?tenant=query-canary");
     let grant = node.json("grant create g --server s");
     let token = grant["token"].as_str().unwrap();
     // A client sends its token as the host name, so the process log quotes it.

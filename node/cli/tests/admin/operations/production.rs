@@ -110,7 +110,7 @@ fn a_token_for_a_plain_http_server_fails_the_item_tls() {
     await_status(&node, "tls", "configured");
     let key = node.write_secret("key", "a-secret-of-a-server");
     // The server is outside its networks, so the node does not connect to it.
-    let add = "server add shop --url http://192.0.2.1/mcp --network 127.0.0.0/8";
+    let add = "server add shop --url http://192.0.2.1/mcp --network 127.0.0.0/8 --plain-http";
     assert_eq!(code(&node.run(&format!("{add} --header Authorization:file:{key}"))), 0);
     await_status(&node, "tls", "unmet");
 }

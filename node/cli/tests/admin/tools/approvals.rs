@@ -33,6 +33,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert_has(&give(&bob, 6), "no such approval request");
     fixture.run(&format!("approval refuse {} --reason Twice. {bob}", request_in(&call())), 0);
     assert_has(&call(), "An approver rejected");
+    fixture.run("audit capture none --limit 256KiB", 0);
     assert_has(&agent.call("a", &json!({"to": "x".repeat(256 << 10)})), "too large to be approved");
     let params = json!({"name": "a", "arguments": {}});
     let batch = json!([{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}]);

@@ -84,7 +84,7 @@ fn a_new_cluster_stores_the_exact_arguments_of_every_call_on_every_node() {
     let fixture = ClusterFixture::of(3, "");
     let setting = fixture.json("audit capture");
     assert_eq!(setting["level"], "arguments");
-    assert_eq!(setting["retention_seconds"], 90 * 86_400);
+    assert_eq!(setting["retention_seconds"], 180 * 86_400);
     let script = fixture.server("s", &tools("a denied"));
     let agent = agent_with(&fixture, &json!({}));
     let exact = r#"{ "b":1.50, "a":"\u00e9" }"#;
@@ -142,14 +142,14 @@ fn a_policy_overrides_the_setting_and_results_are_stored_as_the_server_sent_them
 }
 
 #[test]
-fn a_call_whose_payload_cannot_be_stored_is_marked_or_denied() {
+fn a_call_whose_payload_cannot_be_stored_is_denied_unless_its_day_was_erased() {
     let fixture = ClusterFixture::of(1, "");
     fixture.run("audit capture --limit 1KiB", 0);
     let script = fixture.server("s", &tools("a strict"));
     let agent = agent_with(&fixture, &json!({"tools": {"strict": {"required": true}}}));
     let of_length = |bytes: usize| json!({"x": "x".repeat(bytes - 8)});
     assert_has(&agent.call("strict", &of_length(1024)), "ran");
-    assert_has(&agent.call("a", &of_length(1025)), "ran");
+    assert_has(&agent.call("a", &of_length(1025)), "must be stored");
     assert_has(&agent.call("strict", &of_length(1025)), "must be stored");
     assert_eq!(fixture.last("intent")["rule"], "/audit/required");
     let fitting = format!("args {}", of_length(1024));
@@ -158,7 +158,41 @@ fn a_call_whose_payload_cannot_be_stored_is_marked_or_denied() {
     assert_has(&agent.call("a", &json!({})), "ran");
     assert_has(&agent.call("strict", &json!({})), "no encryption key");
     assert_eq!(payloads(&fixture)[3..], ["no_key", "no_key"]);
-    assert_eq!(script.lock().heard.len(), 3);
+    assert_eq!(script.lock().heard.len(), 2);
+}
+
+#[test]
+fn by_default_every_request_is_captured_and_large_ones_stop_only_their_own_grant() {
+    let fixture = ClusterFixture::of(1, "[limits]\nbody_bytes = \"6MiB\"");
+    let setting = fixture.json("audit capture");
+    assert_eq!([&setting["limit_bytes"], &setting["retention_seconds"]], [6 << 20, 180 * 86_400]);
+    let script = fixture.server("s", &tools("a files"));
+    let omitted = json!({"files": {"omit": ["args.x"]}});
+    let agent = agent_with(&fixture, &json!({"large_bytes_per_day": 6 << 20, "tools": omitted}));
+    let large = json!({"x": "x".repeat(5 << 20)});
+    assert_has(&agent.call("a", &large), "ran");
+    assert!(payloads(&fixture) == [format!("args {large}")]);
+    assert_has(&agent.call("a", &large), "storage for large arguments");
+    assert_eq!(fixture.last("intent")["reason"], "over_budget");
+    assert_has(&agent.call("a", &json!({"x": "x".repeat(200 << 10)})), "ran");
+    assert_has(&agent.call("files", &large), "ran");
+    assert_has(&fixture.granted("other --server s --policy s").call("a", &large), "ran");
+    assert_eq!(script.lock().heard.len(), 4);
+}
+
+#[test]
+fn files_omit_the_default_limit_and_a_plan_warns_of_a_lower_one() {
+    let fixture = ClusterFixture::of(1, "");
+    assert!(!fixture.run("export", 0).contains("limit"));
+    let file = fixture.home.path().join("settings.yaml");
+    let apply = |limit: &str| {
+        fs::write(&file, format!("settings:\n  capture:\n    limit: {limit}\n")).unwrap();
+        fixture.run(&format!("apply {}", file.display()), 0)
+    };
+    assert_has(&apply("256KiB"), "write `limit: default`");
+    assert_has(&fixture.run("export", 0), "limit: 256KiB");
+    assert!(!apply("default").contains("warning"));
+    assert_eq!(fixture.json("audit capture")["is_default_limit"], true);
 }
 
 #[test]
@@ -173,7 +207,6 @@ fn the_setting_is_validated_and_a_shorter_retention_is_confirmed() {
     let (token, reader) = (fixture.token(), fixture.user("rita", "reader").0);
     for body in [
         r#"{"level":"results"}"#,
-        r#"{"limit_bytes":0}"#,
         r#"{"limit_bytes":16777217}"#,
         r#"{"retention_seconds":18446744073709551615}"#,
     ] {

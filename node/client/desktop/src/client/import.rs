@@ -54,6 +54,9 @@ pub struct ImportArgs {
     /// If the gateway already has the server, use the gateway's stored key
     #[arg(long)]
     keep: bool,
+    /// Let the gateway send credentials to those servers on other machines that have no TLS
+    #[arg(long)]
+    plain_http: bool,
     /// Restore the imported entries
     #[arg(long, conflicts_with = "forget")]
     undo: bool,
@@ -282,7 +285,7 @@ impl ImportTarget {
                 server.rename(name.clone());
                 self.keep_credentials(server, owner)?;
                 if !self.servers.iter().any(|one| one.name == name) {
-                    self.add(server, true)?;
+                    self.add(asked, server, true)?;
                 }
                 name
             }
@@ -294,7 +297,7 @@ impl ImportTarget {
                     server.rename(other.unwrap_or_default());
                 }
                 self.keep_credentials(server, None)?;
-                self.add(server, false)?;
+                self.add(asked, server, false)?;
                 server.name().to_owned()
             }
         };
@@ -321,7 +324,7 @@ impl ImportTarget {
     }
 
     /// Registers the server. With `own`, each user's calls are sent with that user's credentials.
-    fn add(&mut self, server: &Move, own: bool) -> Result<(), DesktopFailure> {
+    fn add(&mut self, asked: &ImportArgs, server: &Move, own: bool) -> Result<(), DesktopFailure> {
         let whose = |text: String| {
             if own { text.replace("{stored:", "{own:") } else { text }
         };
@@ -333,6 +336,7 @@ impl ImportTarget {
             name: server.name().to_owned(),
             url: Some(whose(server.url())),
             headers: headers.collect(),
+            plain_http: asked.plain_http.then_some(true),
             transport: match server.transport() {
                 tollbook_clients::EntryTransport::Sse => Transport::Sse,
                 tollbook_clients::EntryTransport::Streamable => Transport::Http,

@@ -86,7 +86,15 @@ pub(crate) fn advice(
         (Some("refused"), ..) => "Do not repeat this call. Tell the user, or find another way.",
         (Some(DUPLICATE), ..) => "Use the result of the other call, and do not repeat this one.",
         (Some(VOID), ..) => "Tell the user. If the call is still wanted, make it again.",
+        (_, _, DeniedBy::Policy(Cause::NotCaptured(NotCaptured::TooLarge))) => {
+            "Send shorter arguments, or tell the user that an administrator must raise the \
+             capture limit."
+        }
         (Some("too_large"), ..) => "Send shorter arguments.",
+        (_, _, DeniedBy::Policy(Cause::NotCaptured(NotCaptured::OverBudget))) => {
+            "This grant has used up today's storage for large arguments. Send arguments of at most \
+             256 KiB, or wait until 00:00 UTC."
+        }
         (_, _, DeniedBy::Policy(Cause::NotCaptured(NotCaptured::NoKey))) => {
             "This grant has no encryption key for today. Wait until 00:00 UTC, or ask the user \
              for a new grant."

@@ -7,7 +7,7 @@ use tollbook_audit::limits::GROUPS_BYTES_MAX;
 use tollbook_mcp::ToolCall;
 use tollbook_policy::{CallInputs, CallerClaims, ConditionEdition, PolicyStack};
 use tollbook_raft::Replica;
-use tollbook_state::command::{CallId, DecisionInputs, RELEASE_1_1, RELEASE_1_2};
+use tollbook_state::command::{CallId, DecisionInputs, RELEASE_1_1, RELEASE_1_2, RELEASE_2_0};
 use tollbook_state::groups_digest;
 use tollbook_upstream::broker::Broker;
 
@@ -15,6 +15,7 @@ use crate::grants::Grant;
 
 const _: () = assert!(ConditionEdition::SECOND_FROM == RELEASE_1_1);
 const _: () = assert!(ConditionEdition::THIRD_FROM == RELEASE_1_2);
+const _: () = assert!(ConditionEdition::FOURTH_FROM == RELEASE_2_0);
 
 /// The inputs of one call.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use tollbook_audit::limits::GUARDRAILS_MAX;
 use tollbook_mcp::ToolCall;
-use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
+use tollbook_policy::limits::{DENIED_BYTES_PER_DAY, LARGE_BYTES_PER_DAY};
 use tollbook_policy::{CallInputs, Cause, ConditionEdition, MethodDecision, Pin, Policy};
 use tollbook_policy::{FormerMark, Guardrail, PolicyStack, StackLayer};
 use tollbook_raft::Replica;
@@ -59,6 +59,7 @@ pub(crate) struct BatchDecision {
     pub(crate) auto_locks: Vec<AutoLockRule>,
     /// The grant's budget for the payloads of denied calls.
     pub(crate) denied_bytes_per_day: u64,
+    pub(crate) large_bytes_per_day: u64,
     pub(crate) values: Option<Box<ValueUse>>,
     /// Empty unless the policy reads the caller or the time.
     pub(crate) inputs: Vec<ResolvedInputs>,
@@ -97,6 +98,9 @@ impl BatchDecision {
             denied_bytes_per_day: policy
                 .as_ref()
                 .map_or(DENIED_BYTES_PER_DAY, PolicyStack::denied_bytes_per_day),
+            large_bytes_per_day: policy
+                .as_ref()
+                .map_or(LARGE_BYTES_PER_DAY, PolicyStack::large_bytes_per_day),
             rulings: Vec::with_capacity(calls),
             inspectors: SmallVec::new(),
             values: None,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tollbook_api::CheckConfig;
 use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
+use tollbook_clients::literal_secrets;
 use tollbook_gate::checks::check_target;
 use tollbook_policy::limits::LABEL_BYTES;
 use tollbook_state::command::{CheckCommand, CheckSettings, RELEASE_1_1};
@@ -64,6 +65,9 @@ pub(super) fn put(
 fn settings(config: &CheckConfig) -> Result<CheckSettings, AdminApiError> {
     if config.url.contains(['?', '#']) {
         return Err(invalid("a check's URL cannot have a query; pass a secret in `credential`"));
+    }
+    if !literal_secrets("", &config.url).is_empty() {
+        return Err(invalid("a check's URL cannot contain a secret; pass it in `credential`"));
     }
     let timeout = config.timeout.as_deref().map_or(Some(TIMEOUT_DEFAULT), read_duration);
     let timeout = timeout.and_then(|time| u32::try_from(time.as_millis()).ok());

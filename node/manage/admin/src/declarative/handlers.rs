@@ -170,6 +170,7 @@ async fn planned(
         team: context.replica.team().map(str::to_owned),
         now: respond::now(context),
         stdio: context.gateway.servers.stdio_settings().clone(),
+        request_bytes: context.gateway.limits.body_bytes,
         data_url: context.gateway.door.base_url.clone(),
         sso_url: context.broker.sso.url.clone(),
         labels: context.gateway.labels_of_other_policies("").await,

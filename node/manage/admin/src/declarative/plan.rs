@@ -35,6 +35,8 @@ pub(crate) struct PlanContext {
     pub(crate) team: Option<String>,
     pub(crate) now: Micros,
     pub(crate) stdio: StdioSettings,
+    /// This node's limit on the size of a client's request.
+    pub(crate) request_bytes: usize,
     pub(crate) data_url: String,
     pub(crate) sso_url: Option<String>,
     /// The data labels that active policies assign.

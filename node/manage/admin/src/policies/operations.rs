@@ -12,7 +12,7 @@ use tollbook_state::State;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
     ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyPut, RELEASE_1_1,
-    RELEASE_1_2, SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    RELEASE_1_2, RELEASE_2_0, SHADOWS, TOOL_CONTROL, TwoPersonMode,
 };
 
 use crate::change::checks;
@@ -54,6 +54,7 @@ pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminA
         LanguageVersion::Inputs => checks::version(state, IDENTITY)?,
         LanguageVersion::Release1_1 => checks::version(state, RELEASE_1_1)?,
         LanguageVersion::Release1_2 => checks::version(state, RELEASE_1_2)?,
+        LanguageVersion::Release2_0 => checks::version(state, RELEASE_2_0)?,
     }
     if policy.uses_capture_fields() {
         checks::version(state, PAYLOADS)?;

@@ -11,9 +11,11 @@ use tollbook_base::times;
 use tollbook_control::config::StdioMode;
 use tollbook_control::oauth_expiry::connection_expiry;
 use tollbook_control::stdio_homes::shared_home_warning;
+use tollbook_control::{inherited, literal_keys};
 use tollbook_identity::oauth::broker;
 use tollbook_state::command::{
-    Connector, OnChange, ServerId, ServerOption, Statefulness, StdioOption, Transport, Upstream,
+    Connector, OnChange, ReachOrigin, ServerId, ServerOption, Statefulness, StdioOption, Transport,
+    Upstream,
 };
 use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
@@ -181,12 +183,14 @@ pub(super) fn request(
         ca: Some(wanted.ca.clone().unwrap_or_default()),
         sign_requests: Some(wanted.sign_requests),
         client_certificate: Some(wanted.client_certificate.clone().unwrap_or_default()),
+        plain_http: wanted.plain_http,
         on_change: if wanted.hooks { wanted.on_change } else { Some(mode) },
     })
 }
 
-/// A server as configuration files and approvers see it, without its tools. It may contain secrets.
+/// A server as configuration files and approvers see it, without its tools and its keys.
 pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
+    let (upstream, _) = &literal_keys::hidden(upstream);
     let mut config = ServerConfig {
         url: upstream.url().map(str::to_owned),
         transport: transport(upstream),
@@ -204,6 +208,9 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         match option {
             ServerOption::Ca(pem) => config.ca = Some(pem.to_string()),
             ServerOption::SignRequests => config.sign_requests = true,
+            ServerOption::PlainHttp(ReachOrigin::Stated) => config.plain_http = Some(true),
+            // Files that had it would confirm it, although nobody has decided that.
+            ServerOption::PlainHttp(ReachOrigin::Inherited) => {}
             ServerOption::ClientCertificate(name) => {
                 config.client_certificate = Some(name.to_string());
             }
@@ -226,7 +233,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         };
         pairs.iter().map(of).collect()
     };
-    let upstream = &server.upstream;
+    let (upstream, _) = &literal_keys::hidden(&server.upstream);
     let stdio = upstream.stdio().map(|stdio| StdioOptions {
         command: stdio.command.to_vec(),
         environment: list(stdio.environment),
@@ -262,6 +269,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         ca: server.upstream.ca().map(str::to_owned),
         sign_requests: upstream.signs_requests(),
         client_certificate: upstream.client_certificate().map(str::to_owned),
+        plain_http: upstream.plain_http().is_some(),
         on_change: is_mcp.then(|| state.inventory(server.id).on_change),
         tools: state.tools_of(server.id).count(),
         held: held(state, server.id),
@@ -273,8 +281,13 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
             .into_iter()
             .chain(expiry)
             .chain(shared_home_warning(state, server))
+            .chain(inherited_findings(server))
             .collect(),
     }
+}
+
+pub(super) fn inherited_findings(server: &Server) -> impl Iterator<Item = String> {
+    inherited::of_server(&server.name, &server.upstream).into_iter().map(|reach| reach.finding())
 }
 
 const fn transport(upstream: &Upstream) -> api::Transport {

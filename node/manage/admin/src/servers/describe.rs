@@ -13,7 +13,7 @@ use tollbook_state::is_name_of_team;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::Reference;
 
-use super::{convert, operations, secrets};
+use super::{convert, operations};
 use crate::declarative::items::{compared, item};
 
 /// Any change to a server's definition counts as widening, because the definition decides where
@@ -21,11 +21,7 @@ use crate::declarative::items::{compared, item};
 pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> PlanItem {
     let (old, old_mode) = (state.server(&put.server), state.inventory(put.server));
     let (old_mode, mode) = (old_mode.on_change, mode.unwrap_or(old_mode.on_change));
-    let shown = |upstream, mode| {
-        let mut config = convert::config(upstream, mode);
-        secrets::hide(&mut config);
-        with_limits_in_words(&config)
-    };
+    let shown = |upstream, mode| with_limits_in_words(&convert::config(upstream, mode));
     let before = old.map(|old| shown(&old.upstream, old_mode));
     let after = shown(&put.upstream, mode);
     let mut item = compared("server", &put.name, before.as_ref(), &after);
@@ -199,14 +195,14 @@ pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) ->
 }
 
 /// The field of a server's definition that a plan would not show in full, if there is one.
-pub(crate) fn hidden_field(upstream: &Upstream) -> Option<String> {
-    let mut config = convert::config(upstream, OnChange::Hold);
+pub(crate) fn hidden_field(upstream: &Upstream) -> Option<&'static str> {
+    let config = convert::config(upstream, OnChange::Hold);
     let variables = upstream.stdio().map_or(0, |stdio| stdio.environment.len());
     if config.headers.len() < upstream.headers().len() {
-        Some("headers".to_owned())
+        Some("headers")
     } else if config.env.len() < variables {
-        Some("env".to_owned())
+        Some("env")
     } else {
-        secrets::hide(&mut config).pop().map(|path| path.join("."))
+        None
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use tollbook_api::ServerConfig;
 use tollbook_audit::hex;
+use tollbook_control::{inherited, literal_keys};
 use tollbook_state::State;
 use tollbook_state::command::{OnChange, ToolHashes};
 
-use super::{convert, secrets};
+use super::convert;
 
 /// Adds a warning for whatever is left out.
 pub(crate) fn servers(
@@ -21,11 +22,13 @@ pub(crate) fn servers(
         let hashes = state.accepted_hashes(one.id);
         let has_hashes = !hashes.is_empty() || state.pinned_hashes(one.id).is_some();
         config.tools = (has_hashes && on_change != OnChange::Note).then(|| tools(&hashes));
-        for field in secrets::hide(&mut config) {
+        warnings
+            .extend(inherited::of_server(name, &one.upstream).iter().map(|it| it.file_warning()));
+        for field in literal_keys::hidden(&one.upstream).1 {
             warnings.push(format!(
                 "`{}` of server `{name}` contains a secret, which is left out; {}",
-                field.join("."),
-                secrets::advice(&field.join("."))
+                field.path().join("."),
+                field.advice()
             ));
         }
         if config.headers.len() < one.upstream.headers().len() {

@@ -14,7 +14,7 @@ use tollbook_gate::tool_poll::survey;
 use tollbook_state::command::{Command, ServerId, Upstream};
 use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
 
-use super::convert::{held, shown};
+use super::convert::{held, inherited_findings, shown};
 use super::operations::{PlannedServer, find, unknown};
 use super::{describe, operations, processes};
 use crate::change::submit;
@@ -107,7 +107,7 @@ async fn put(
     if context.replica.needs_approval(std::slice::from_ref(&command))
         && let Some(field) = describe::hidden_field(&upstream)
     {
-        return Err(AdminApiError::NotReviewable { advice: super::secrets::advice(&field), field });
+        return Err(AdminApiError::NotReviewable { field });
     }
     let (looked_at, held_to) = replaces.unwrap_or_default();
     let revision = operations::put_by(&command).map_or(0, |put| put.expected);
@@ -166,6 +166,7 @@ async fn tested(
                 .into_iter()
                 .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
                 .chain(shared_home_warning(state, server))
+                .chain(inherited_findings(server))
                 .chain(processes::stateful_hint(state, server))
                 .chain(tool_warnings(state, server))
                 .collect(),

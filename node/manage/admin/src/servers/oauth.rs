@@ -31,7 +31,7 @@ use crate::AdminContext;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
 use crate::web::guard::Actor;
-use crate::web::problem::{self, AdminApiError};
+use crate::web::problem::{self, AdminApiError, SecretExposure};
 use crate::web::respond::{self, JsonBody};
 
 /// The timeout for all requests of OAuth discovery together.
@@ -71,6 +71,9 @@ pub(crate) async fn begin(
     let (server, broker, each_owner) =
         (server(&context, &name).await?, &context.broker, options.each_owner);
     let target = oauth_target(Route::new(&server.upstream).map_err(AdminApiError::ServerInvalid)?)?;
+    if server.upstream.exposes_credentials(true) && server.upstream.plain_http().is_none() {
+        return Err(SecretExposure::PlainHttp.into());
+    }
     if each_owner {
         broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
         broker.provider()?;

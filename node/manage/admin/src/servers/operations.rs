@@ -1,24 +1,26 @@
 //! Operations on upstream servers.
 
 use http::header::AUTHORIZATION;
-use url::{Host, Url};
+use url::Url;
 use uuid::Uuid;
 
 use tollbook_api as api;
 use tollbook_control::config::StdioSettings;
+use tollbook_control::literal_keys;
 use tollbook_policy::placeholders;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    Command, OAUTH, OnChange, ServerId, ServerPut, TOOL_CONTROL, ToolCommand, Upstream, VAULT,
+    Command, OAUTH, OnChange, RELEASE_2_0, ServerId, ServerPut, TOOL_CONTROL, ToolCommand,
+    Upstream, VAULT, is_plain_remote,
 };
 use tollbook_state::{Server, State};
 use tollbook_upstream::Target;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::stdio::install_warning;
 
-use super::convert;
+use super::{convert, plain_http};
 use crate::change::checks;
-use crate::web::problem::AdminApiError;
+use crate::web::problem::{AdminApiError, SecretExposure};
 
 /// A server's new definition, and the command that stores it.
 pub(crate) struct PlannedServer {
@@ -39,8 +41,15 @@ pub(crate) fn put(
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminApiError::ServerNameTaken { name });
     }
+    let wants_plain_http = new.plain_http;
     let upstream = convert::upstream(new, old.map(|old| &old.upstream), stdio.mode)?;
+    // First, because other errors may quote a part of the definition.
+    let (_, fields) = literal_keys::hidden(&upstream);
+    if !fields.is_empty() {
+        return Err(SecretExposure::Keys(fields).into());
+    }
     check_usable(state, id, &upstream, stdio)?;
+    let upstream = plain_http::permitted(state, id, upstream, wants_plain_http)?;
     let put = ServerPut {
         actor: actor.to_owned(),
         server: id,
@@ -74,6 +83,11 @@ fn check_usable(
     }
     if let Route::Stdio(server) = &route {
         stdio.check(server).map_err(AdminApiError::StdioRefused)?;
+    }
+    if let Some(stdio) = upstream.stdio()
+        && stdio.command.iter().any(|word| without_own_variables(word, stdio.environment) != *word)
+    {
+        checks::version(state, RELEASE_2_0)?;
     }
     if !route.is_old() {
         checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
@@ -117,7 +131,8 @@ pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {
     let variables = unexpanded(upstream).into_iter().map(|place| {
         format!(
             "{place} has a variable or reference that is not expanded there; write the value \
-             itself, or use `{{stored:NAME}}` in a URL, header or environment variable"
+             itself, or for a secret, use `{{stored:NAME}}` in a URL, header or environment \
+             variable, and `{{env:VARIABLE}}` for that variable in a command"
         )
     });
     let install = if let Ok(Route::Stdio(server)) = Route::new(upstream) {
@@ -125,7 +140,7 @@ pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {
     } else {
         None
     };
-    variables.chain(upstream.url().and_then(unencrypted)).chain(install).collect()
+    variables.chain(unencrypted(upstream)).chain(install).collect()
 }
 
 /// The parts of a definition that would reach the server with a variable's name in place of its
@@ -148,7 +163,8 @@ fn unexpanded(upstream: &Upstream) -> Vec<String> {
         let is_unset = |name: &str| !is_script && environment.iter().all(|it| it.0 != name);
         if command
             .iter()
-            .any(|it| placeholders(it).any(is_unset) || has_local(it) || has_stored(it))
+            .map(|word| without_own_variables(word, environment))
+            .any(|it| placeholders(&it).any(is_unset) || has_local(&it) || has_stored(&it))
         {
             places.push("the server's command".to_owned());
         }
@@ -168,17 +184,18 @@ fn unexpanded(upstream: &Upstream) -> Vec<String> {
     places
 }
 
-fn unencrypted(url: &str) -> Option<String> {
-    let parsed = Url::parse(url).ok()?;
-    let local = match parsed.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(ip)) => ip.is_loopback(),
-        Some(Host::Ipv6(ip)) => ip.is_loopback(),
-        None => false,
-    };
-    (parsed.scheme() == "http" && !local).then(|| {
-        format!(
-            "calls to {url} leave this machine unencrypted; use https, or a network that you trust"
-        )
-    })
+/// A word of a command without its references to the server's own variables, which are expanded.
+fn without_own_variables(word: &str, environment: &[(String, String)]) -> String {
+    let references = environment.iter().map(|(name, _)| format!("{{env:{name}}}"));
+    references.fold(word.to_owned(), |rest, reference| rest.replace(&reference, ""))
+}
+
+/// A server with `plain_http` has said so itself.
+fn unencrypted(upstream: &Upstream) -> Option<String> {
+    let url =
+        upstream.url().filter(|url| is_plain_remote(url) && upstream.plain_http().is_none())?;
+    let origin = Url::parse(url).ok()?.origin().ascii_serialization();
+    Some(format!(
+        "calls to {origin} leave this machine unencrypted; use https, or a network that you trust"
+    ))
 }

@@ -2,15 +2,16 @@
 
 use tollbook_api::ServerConfig;
 use tollbook_audit::unhex;
-use tollbook_state::command::TeamObject;
+use tollbook_control::inherited;
 use tollbook_state::command::{AdminCommand, Command, OnChange, ServerId, ToolHashes, Upstream};
+use tollbook_state::command::{ReachOrigin, TeamObject};
 use tollbook_state::limits;
 use tollbook_upstream::routes::{Route, RouteError};
 use tollbook_upstream::secret::{Reference, Template};
 
-use super::{convert, hooks, operations, secrets};
+use super::{convert, hooks, operations};
 use crate::declarative::plan::Planner;
-use crate::web::problem::AdminApiError;
+use crate::web::problem::{AdminApiError, SecretExposure};
 
 impl Planner<'_> {
     pub(crate) fn servers(&mut self) {
@@ -18,41 +19,59 @@ impl Planner<'_> {
             let stored = self.state.server_by_name(name);
             let id = stored.map_or_else(operations::new_id, |server| server.id);
             self.server_ids.insert(name, id);
-            if self.has_only_references(name, wanted) {
-                self.definition(name, id, wanted);
-            }
+            self.definition(name, id, wanted);
             self.tools(name, id, wanted);
         }
     }
 
-    /// Checks that a server has no literal secrets. Errors never quote a value, which may be a
-    /// secret.
-    fn has_only_references(&mut self, name: &str, wanted: &ServerConfig) -> bool {
-        let (errors, fields) = (self.errors.len(), secrets::hide(&mut wanted.clone()));
-        for field in &fields {
-            let path = ["servers", name].into_iter().chain(field.iter().map(String::as_str));
-            let advice = secrets::advice(&field.join("."));
-            let message =
-                format!("this value contains a secret, or one was left out by `export`; {advice}");
-            self.error(&path.collect::<Vec<_>>(), message);
+    /// Reports each value that should be a reference and is none. Returns whether there was one.
+    /// Errors never quote a value, which may be a secret.
+    fn report_literals(
+        &mut self,
+        name: &str,
+        wanted: &ServerConfig,
+        error: &AdminApiError,
+    ) -> bool {
+        let errors = self.errors.len();
+        if let AdminApiError::SecretExposure(SecretExposure::Keys(fields)) = error {
+            for field in fields {
+                let advice = field.advice();
+                let message = format!(
+                    "this value contains a secret, or one was left out by `export`; {advice}"
+                );
+                self.error(&[vec!["servers", name], field.path()].concat(), message);
+            }
+            return true;
         }
         for (section, values) in [("headers", &wanted.headers), ("env", &wanted.env)] {
-            for (key, value) in values.iter().filter(|_| fields.is_empty()) {
+            for (key, value) in values {
                 if let Err(error) = Template::parse(value) {
                     self.error(&["servers", name, section, key], error.to_string());
                 }
             }
         }
-        self.errors.len() == errors
+        self.errors.len() > errors
     }
 
     fn definition(&mut self, name: &str, id: ServerId, wanted: &ServerConfig) {
         let mode = wanted.on_change.unwrap_or(OnChange::Hold);
         let (actor, stdio) = (&self.context.actor, &self.context.stdio);
-        let put = convert::request(name, wanted, mode)
-            .and_then(|new| operations::put(self.state, actor, id, new, stdio));
+        let stored = self.state.server(&id).map(|old| &old.upstream);
+        let put = convert::request(name, wanted, mode).and_then(|mut new| {
+            // Files that lack the line take back what was stated, but not what was inherited.
+            if stored.and_then(Upstream::plain_http) == Some(ReachOrigin::Stated) {
+                new.plain_http.get_or_insert(false);
+            }
+            operations::put(self.state, actor, id, new, stdio)
+        });
+        if put.as_ref().is_err_and(|error| self.report_literals(name, wanted, error)) {
+            return;
+        }
         let field = match &put {
-            Err(AdminApiError::ServerInvalid(RouteError::Target(_))) => Some("url"),
+            Err(
+                AdminApiError::ServerInvalid(RouteError::Target(_))
+                | AdminApiError::SecretExposure(SecretExposure::PlainHttp),
+            ) => Some("url"),
             Err(AdminApiError::ServerInvalid(RouteError::Network { .. })) => Some("networks"),
             Err(AdminApiError::ServerInvalid(RouteError::Ca(_))) => Some("ca"),
             Err(AdminApiError::ServerSandbox(_)) => Some("sandbox"),
@@ -63,8 +82,10 @@ impl Planner<'_> {
             return;
         };
         self.warn_of_credentials(name, &planned.upstream);
-        let old = self.state.server(&id);
-        let old = old.map(|old| convert::config(&old.upstream, self.state.inventory(id).on_change));
+        for reach in inherited::of_server(name, &planned.upstream) {
+            self.warn(reach.file_warning());
+        }
+        let old = stored.map(|old| convert::config(old, self.state.inventory(id).on_change));
         if old != Some(convert::config(&planned.upstream, mode)) {
             self.planned.plan.warnings.extend(operations::warnings(&planned.upstream));
             self.push(planned.command);

@@ -9,10 +9,10 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{CaptureChange, CaptureConfig, CaptureStatus, PlanItem};
-use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
+use tollbook_base::units::{read_duration, write_duration, write_size};
 use tollbook_state::State;
 use tollbook_state::command::Permission::{Administer, Read};
-use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, PAYLOADS};
+use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, PAYLOADS, RELEASE_2_0};
 use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::AdminContext;
@@ -26,7 +26,7 @@ use crate::web::respond::{self, JsonBody};
 use crate::web::route::{AdminRoute, get, put};
 
 const SECOND_US: u64 = 1_000_000;
-const LIMIT_BYTES: RangeInclusive<u64> = 1..=PAYLOAD_BYTES as u64;
+const LIMIT_BYTES: RangeInclusive<u64> = 0..=PAYLOAD_BYTES as u64;
 const RETENTION_SECONDS: RangeInclusive<u64> = 1..=36_500 * 86_400;
 
 pub(super) fn routes() -> Vec<AdminRoute> {
@@ -51,7 +51,8 @@ async fn show(
         let setting = state.capture();
         CaptureStatus {
             level: setting.level.name().to_owned(),
-            limit_bytes: setting.limit_bytes.into(),
+            limit_bytes: setting.limit_under(context.gateway.limits.body_bytes) as u64,
+            is_default_limit: setting.limit_bytes == CaptureSetting::REQUEST_LIMIT,
             retention_seconds: setting.retention_us / SECOND_US,
             has_captured: state.payload_file().is_some(),
         }
@@ -83,6 +84,9 @@ fn checked(
 ) -> Result<(CaptureSetting, KeysNeeded), AdminApiError> {
     checks::version(state, PAYLOADS)?;
     let setting = changed(state.capture(), change).map_err(AdminApiError::Capture)?;
+    if setting.limit_bytes == CaptureSetting::REQUEST_LIMIT {
+        checks::version(state, RELEASE_2_0)?;
+    }
     let keys = KeysNeeded { vault: false, payloads: setting.level > CaptureLevel::None };
     Ok((setting, keys))
 }
@@ -98,7 +102,7 @@ fn changed(
     if let Some(bytes) = change.limit_bytes {
         let limit = u32::try_from(bytes).ok();
         let limit = limit.filter(|_| LIMIT_BYTES.contains(&bytes));
-        setting.limit_bytes = limit.ok_or("the size limit must be between 1 byte and 16 MiB")?;
+        setting.limit_bytes = limit.ok_or("the size limit must be at most 16 MiB")?;
     }
     if let Some(seconds) = change.retention_seconds {
         if !RETENTION_SECONDS.contains(&seconds) {
@@ -111,9 +115,21 @@ fn changed(
 
 pub(super) fn plan(planner: &mut Planner<'_>, wanted: &CaptureConfig) {
     let put = capture_change(wanted).and_then(|change| checked(planner.state, &change));
-    if let Some((setting, keys)) = planner.at(&["settings", "capture"], put)
-        && setting != planner.state.capture()
+    let Some((setting, keys)) = planner.at(&["settings", "capture"], put) else {
+        return;
+    };
+    let request_bytes = planner.context.request_bytes;
+    if wanted.limit.is_some()
+        && setting.limit_under(request_bytes) < request_bytes.min(PAYLOAD_BYTES)
     {
+        planner.warn(format!(
+            "`settings.capture.limit` is below the limit on a request ({}), so calls with captured \
+             arguments of more than {} are denied; write `limit: default`",
+            write_size(request_bytes as u64),
+            write_size(setting.limit_bytes.into()),
+        ));
+    }
+    if setting != planner.state.capture() {
         planner.planned.keys.add(keys);
         let actor = planner.actor();
         planner.push(Command::CapturePut { actor, setting });
@@ -122,7 +138,8 @@ pub(super) fn plan(planner: &mut Planner<'_>, wanted: &CaptureConfig) {
 
 fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError> {
     let limit = wanted.limit.as_deref().map(|text| {
-        read_size(text).ok_or(AdminApiError::Capture("`limit` must be a size such as `256KiB`"))
+        let wrong = AdminApiError::Capture("`limit` must be a size such as `8MiB`, or `default`");
+        CaptureChange::read_limit(text).ok_or(wrong)
     });
     let retention = wanted.retention.as_deref().map(|text| {
         let wrong = AdminApiError::Capture("`retention` must be a duration such as `90d`");
@@ -135,22 +152,29 @@ fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError
     })
 }
 
-pub(super) fn config(setting: CaptureSetting) -> CaptureConfig {
+/// The default limit is left out, so that files follow it when it changes.
+pub(super) fn config(setting: CaptureSetting, version: u16) -> CaptureConfig {
+    let is_default = setting.limit_bytes == CaptureSetting::off(version).limit_bytes;
     CaptureConfig {
         level: Some(setting.level.name().to_owned()),
-        limit: Some(write_size(setting.limit_bytes.into())),
+        limit: (!is_default).then(|| write_size(setting.limit_bytes.into())),
         retention: Some(write_duration(Duration::from_micros(setting.retention_us))),
     }
 }
 
 pub(super) fn describe(state: &State, new: CaptureSetting) -> PlanItem {
     let old = state.capture();
-    let (before, after) = (Some(config(old)), config(new));
-    let mut item = compared("setting", "capture", before.as_ref(), &after);
+    let shown = |setting| {
+        let config = config(setting, state.version());
+        CaptureConfig { limit: config.limit.or_else(|| Some("default".to_owned())), ..config }
+    };
+    let mut item = compared("setting", "capture", Some(&shown(old)), &shown(new));
     let is_shorter = new.retention_us < old.retention_us;
     if is_shorter {
         item.details.push("older payloads are deleted for good".to_owned());
     }
-    item.widens = is_shorter || new.level < old.level || new.limit_bytes < old.limit_bytes;
+    // Nodes can differ in their limit on requests, so the default counts as the highest.
+    let is_lower = new.limit_under(PAYLOAD_BYTES) < old.limit_under(PAYLOAD_BYTES);
+    item.widens = is_shorter || new.level < old.level || is_lower;
     item
 }

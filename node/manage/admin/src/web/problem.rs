@@ -1,6 +1,7 @@
 //! Admin API errors, and the conversion of command results into them.
 
 mod closed_request;
+mod exposure;
 mod response;
 mod secrets;
 
@@ -29,6 +30,7 @@ use tollbook_upstream::stdio::StdioFailure;
 use tollbook_upstream::vault::VaultError;
 
 pub(crate) use self::closed_request::ClosedRequest;
+pub(crate) use self::exposure::SecretExposure;
 use crate::servers::sandbox::StdioConflict;
 
 /// Why an admin request is rejected.
@@ -380,6 +382,8 @@ pub(crate) enum AdminApiError {
         "a server needs either `url`, or `command` with optional `env` and `writes`, or `hooks`"
     )]
     ServerConfigShape,
+    #[error(transparent)]
+    SecretExposure(#[from] SecretExposure),
     #[error("only the role `approver` can be limited to servers; remove the servers")]
     RoleServers,
     #[error("{0}")]
@@ -433,11 +437,8 @@ pub(crate) enum AdminApiError {
     Scim(&'static str),
     #[error("no SSO rule gives your groups a role; ask an administrator")]
     NoSsoRole,
-    #[error(
-        "an approver could not see this whole definition, because `{field}` has a name twice \
-         or a secret; {advice}"
-    )]
-    NotReviewable { field: String, advice: &'static str },
+    #[error("an approver could not see all of `{field}`, which has a name twice; remove one")]
+    NotReviewable { field: &'static str },
     #[error("another user is named `{name}`; choose another name")]
     UserNameTaken { name: String },
     #[error("the destination is invalid: {0}")]

@@ -61,6 +61,11 @@ pub const KEYS: &[Setting] = &[
         "allow_plain_http_from_other_machines",
         SettingValue::Switch(|c| &mut c.http.plain_from_others),
     ),
+    key(
+        "http",
+        "allow_plain_admin_from_other_machines",
+        SettingValue::Switch(|c| &mut c.http.plain_admin_from_others),
+    ),
     key("http", "record_in_answers", SettingValue::Switch(|c| &mut c.http.record_in_answers)),
     key("http", "server_timing", SettingValue::Switch(|c| &mut c.http.server_timing)),
     key("http", "trusted_proxies", SettingValue::List(|c| &mut c.http.trusted_proxies, NETWORK)),

@@ -109,7 +109,8 @@ fn check_capture(name: &str, report: &NodeReport, now: Micros) -> Vec<Diagnosis>
     let findings = recent.map(|(reason, at)| {
         let advice = match &**reason {
             "over_budget" => {
-                "find the grant with `tollbook audit calls --decision deny`, and lock it"
+                "find the grant with `tollbook audit calls --decision deny`, and lock it or raise \
+                 its policy's budget"
             }
             "too_large" => "raise the size limit with `tollbook audit capture --limit`",
             _ => {

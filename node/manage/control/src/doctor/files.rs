@@ -75,18 +75,25 @@ pub fn check_config(config: &Config) -> Vec<Diagnosis> {
         Err(error) => found.push(Diagnosis::error("certificate", error.to_string())),
     }
     let has_tls = config.tls.certificate.is_some();
+    let has_clients_allowed = has_tls || config.http.plain_from_others;
+    let has_admin_allowed = config.tls.admin || config.http.plain_admin_from_others;
     let listeners = [
-        ("listen.data", Some(&config.listen.data), has_tls),
-        ("listen.admin", Some(&config.listen.admin), config.tls.admin),
-        ("sso.listen", config.sso.listen.as_ref(), has_tls),
+        ("listen.data", Some(&config.listen.data), has_clients_allowed),
+        ("listen.admin", Some(&config.listen.admin), has_admin_allowed),
+        ("sso.listen", config.sso.listen.as_ref(), has_clients_allowed),
     ];
-    for (key, address, has_tls) in listeners {
+    for (key, address, is_allowed) in listeners {
         // A host name may resolve to a loopback address; the node checks that when it starts.
         let ip = address.and_then(|at| at.host().trim_matches(['[', ']']).parse::<IpAddr>().ok());
-        if ip.is_some_and(|ip| !ip.is_loopback()) && !has_tls && !config.http.plain_from_others {
+        if ip.is_some_and(|ip| !ip.is_loopback()) && !is_allowed {
+            let remedy = match key {
+                "listen.admin" => {
+                    "set `tls.admin`, or `http.allow_plain_admin_from_other_machines`"
+                }
+                _ => "configure `[tls]`, or set `http.allow_plain_http_from_other_machines`",
+            };
             let message = format!(
-                "`{key}` accepts other machines without TLS; configure `[tls]`, or set \
-                 `http.allow_plain_http_from_other_machines` behind a proxy that has TLS"
+                "`{key}` accepts other machines without TLS; {remedy} behind a proxy that has TLS"
             );
             found.push(Diagnosis::error("configuration", message));
         }

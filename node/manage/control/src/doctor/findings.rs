@@ -17,6 +17,7 @@ use super::{
 };
 use crate::audit_log::AuditLog;
 use crate::cluster::status::{NodeReport, NodeStatusProbe};
+use crate::inherited;
 use crate::monitoring::{Senders, metrics};
 use crate::reload::Reloader;
 
@@ -77,7 +78,8 @@ impl SlowChecks {
 /// Blocks.
 fn scan(audit_log: &AuditLog, reloader: &Reloader) -> Vec<Diagnosis> {
     let state = audit_log.gateway.replica.copy();
-    let checks = [users::check, scim::check, policies::check, servers::shared_homes];
+    let checks =
+        [users::check, scim::check, policies::check, servers::shared_homes, inherited::check];
     let mut found = Vec::from_iter(checks.into_iter().flat_map(|check| check(&state)));
     found.extend(servers::check_role(&state, audit_log.identity.config.archive.assumed_role()));
     found.extend(files::check_pending(reloader));

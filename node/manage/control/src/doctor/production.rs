@@ -56,7 +56,7 @@ static REQUIREMENTS: [Requirement; 25] = [
         id: "tls",
         text: "Tokens never cross the network without TLS",
         advice: "set `tls.certificate` and `tls.key`, or use a TLS proxy on this machine; do not \
-                 set `http.allow_plain_http_from_other_machines`",
+                 set `http.allow_plain_http_from_other_machines` or its twin for the admin listener",
         test: RequirementTest::Settings(|it| it.tls()),
     },
     Requirement {

@@ -93,20 +93,20 @@ impl CaptureSetup {
         if state.has_capture_setting() {
             None
         } else if self.is_new {
-            Some(CaptureSetting::NEW_CLUSTER)
+            Some(CaptureSetting::new_cluster(state.version()))
         } else {
             let retention = self.replay_retention.filter(|_| !began_here(state));
-            retention.map(for_replay)
+            retention.map(|retention| for_replay(retention, state.version()))
         }
     }
 }
 
 /// The setting of an upgraded cluster that stored arguments for replay. It retains them as long as
 /// it did before, and not for the default period.
-fn for_replay(retention: Duration) -> CaptureSetting {
+fn for_replay(retention: Duration, version: u16) -> CaptureSetting {
     CaptureSetting {
         retention_us: retention.as_secs().max(1).saturating_mul(1_000_000),
-        ..CaptureSetting::OFF
+        ..CaptureSetting::off(version)
     }
 }
 
@@ -125,11 +125,11 @@ fn is_new(state: &State) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{CaptureLevel, Duration, for_replay};
+    use super::{CaptureLevel, Duration, PAYLOADS, for_replay};
 
     #[test]
     fn an_upgraded_cluster_keeps_its_replay_retention_and_captures_no_more() {
-        let setting = for_replay(Duration::from_hours(1));
+        let setting = for_replay(Duration::from_hours(1), PAYLOADS);
         assert_eq!(setting.level, CaptureLevel::None);
         assert_eq!(setting.retention_us, 3_600_000_000);
     }

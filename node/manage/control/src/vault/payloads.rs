@@ -84,7 +84,7 @@ impl Vault {
     }
 
     /// Creates the first data key, unless there is one.
-    pub(super) async fn begin_data_key(
+    pub(crate) async fn begin_data_key(
         &self,
         members: &Members,
         actor: &str,

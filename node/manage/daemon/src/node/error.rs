@@ -74,6 +74,12 @@ pub enum NodeError {
     /// The peer transport failed.
     #[error(transparent)]
     Peers(#[from] QuicError),
+    /// Remote administrators would send their tokens unencrypted.
+    #[error(
+        "the admin listener `{address}` accepts other machines without TLS; set `[tls] admin`, or \
+         `[http] allow_plain_admin_from_other_machines` behind a proxy that has TLS"
+    )]
+    PlainAdmin { address: SocketAddr },
     /// Remote clients would send their tokens unencrypted.
     #[error(
         "`{address}` accepts other machines without TLS; give `[tls]` a certificate and a key, or \

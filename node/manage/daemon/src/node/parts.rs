@@ -127,13 +127,14 @@ pub(super) fn check_plain(
     data: SocketAddr,
     admin: SocketAddr,
 ) -> Result<(), NodeError> {
-    let plain = [(data, config.tls.certificate.is_none()), (admin, !config.tls.admin)];
-    let open =
-        plain.into_iter().find(|(address, is_plain)| *is_plain && !address.ip().is_loopback());
-    match open {
-        Some((address, _)) if !config.http.plain_from_others => Err(NodeError::Plain { address }),
-        Some(_) | None => Ok(()),
+    let is_open = |address: SocketAddr| !address.ip().is_loopback();
+    if is_open(data) && config.tls.certificate.is_none() && !config.http.plain_from_others {
+        return Err(NodeError::Plain { address: data });
     }
+    if is_open(admin) && !config.tls.admin && !config.http.plain_admin_from_others {
+        return Err(NodeError::PlainAdmin { address: admin });
+    }
+    Ok(())
 }
 
 /// Assembles this node's [`Identity`].
@@ -178,6 +179,7 @@ fn connect_rules(config: &Config, own_ports: Vec<u16>, secrets: &Secrets) -> Con
 fn committers(cluster: &Cluster, vault: &Arc<Vault>, config: &Config) -> Committers {
     Committers {
         replica: cluster.replica().clone(),
+        request_bytes: config.limits.body_bytes,
         secrets: Arc::new(VaultSecrets {
             vault: Arc::clone(vault),
             members: cluster.members().clone(),

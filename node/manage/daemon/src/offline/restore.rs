@@ -174,7 +174,7 @@ async fn take_over(
     (choices, credentials): (RestoreChoices<'_>, &[Command]),
     now: Micros,
 ) -> Result<Restored, RestoreError> {
-    let state = &backup.state;
+    let state = &backup.state.with_current_defaults();
     let grants = choices.grants;
     let mut secrets = state.credentials().filter(|one| one.payload_generation().is_some());
     let has_key = choices.key.is_some() && secrets.all(Credential::has_value);

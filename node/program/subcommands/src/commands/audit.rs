@@ -93,7 +93,7 @@ pub(super) enum AuditCommand {
     /// whole audit log, and --since and --until filter only the report and the payloads. Without
     /// DIR, the audit log is downloaded from a node, which records the export.
     #[command(after_help = "Examples:\n  \
-        tollbook audit export /var/lib/tollbook evidence --since 2026-04-01 --until 2026-06-30\n  \
+        tollbook audit export /var/lib/tollbook evidence --since 2026-04-01 --whole-log\n  \
         tollbook audit export evidence --addr https://node:7301 --token-file auditor.token\n  \
         tollbook audit export /var/lib/tollbook evidence --user anna@example.com\n  \
         tollbook audit export /var/lib/tollbook evidence --payloads --recipient \"$AGE_KEY\"")]

@@ -1,6 +1,7 @@
 //! `tollbook dev`: a development gateway in front of the sample server, or of the user's own.
 
 mod decisions;
+mod keys;
 mod server;
 mod setup;
 

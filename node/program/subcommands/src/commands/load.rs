@@ -23,6 +23,7 @@ use self::flags::{
 };
 use super::run::{failure, runtime};
 use super::{Exit, Failure, Output, out, warn};
+use crate::client::check_encrypted;
 
 mod display;
 mod flags;
@@ -70,6 +71,9 @@ pub(super) struct LoadRunArgs {
     /// File with the token for --direct
     #[arg(long, value_name = "FILE", requires = "direct")]
     direct_token_file: Option<PathBuf>,
+    /// Send the token to another machine without TLS [env: `TOLLBOOK_ALLOW_PLAIN_HTTP`]
+    #[arg(long)]
+    allow_plain_http: bool,
     /// Calls per second
     #[arg(long, value_name = "N", conflicts_with_all = ["steps", "ramp"])]
     rate: Option<String>,
@@ -252,6 +256,9 @@ impl LoadRunArgs {
             ],
             (None, ..) => Vec::new(),
         };
+        for (url, _) in endpoints.iter().filter(|(_, token)| token.is_some()) {
+            check_encrypted(url, self.allow_plain_http)?;
+        }
         let of = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         Ok(LoadOptions {
             endpoints,

@@ -30,6 +30,8 @@ pub struct NodeLocation {
     pub token_file: Option<PathBuf>,
     /// `--ca-file`.
     pub ca_file: Option<PathBuf>,
+    /// `--allow-plain-http`.
+    pub allows_plain_http: bool,
 }
 
 impl NodeLocation {
@@ -82,6 +84,7 @@ impl NodeLocation {
             dir: dir.filter(|_| addr.is_none()),
             addr,
             ca_file: self.ca_file.clone().or_else(|| path("TOLLBOOK_CA_FILE")),
+            allows_plain_http: self.allows_plain_http,
         }
     }
 
@@ -90,7 +93,7 @@ impl NodeLocation {
         let Some(addr) = &self.addr else {
             return base_of(&Dir::at(self.dir.as_ref().ok_or(ClientError::NoNode)?));
         };
-        Ok(NodeTrust::of_address(addr, self.ca_file.as_deref())?)
+        Ok(NodeTrust::of_address(addr, self.ca_file.as_deref(), self.allows_plain_http)?)
     }
 }
 

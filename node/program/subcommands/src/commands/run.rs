@@ -117,7 +117,7 @@ pub(super) fn of_node(error: NodeError) -> Failure {
         NodeError::Clock { .. } => ("TB-NODE-CLOCK", Exit::Usage),
         NodeError::LogKey { .. } => ("TB-NODE-KEY", Exit::Usage),
         NodeError::Origin { .. } => ("TB-NODE-ORIGIN", Exit::Usage),
-        NodeError::Plain { .. } => ("TB-NODE-PLAIN", Exit::Usage),
+        NodeError::Plain { .. } | NodeError::PlainAdmin { .. } => ("TB-NODE-PLAIN", Exit::Usage),
         NodeError::Tls(_) => ("TB-NODE-TLS", Exit::Usage),
         NodeError::Peers(QuicError::Bind { ref source, .. }) => ("TB-NODE-PEERS", of_bind(source)),
         NodeError::Threads(_) => ("TB-RUNTIME", Exit::Failed),

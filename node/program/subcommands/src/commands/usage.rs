@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use tollbook_terminal::out::usage;
 
@@ -22,6 +22,7 @@ pub(super) fn wants_json(arguments: &[OsString]) -> bool {
 
 pub(super) fn report(mut error: clap::Error, wants_json: bool) -> ExitCode {
     correct_tip(&mut error);
+    hide_secret(&mut error);
     let exit = match usage(&error) {
         Ok(exit) => exit,
         Err(failure) => return Failure::from(failure).report(wants_json),
@@ -32,6 +33,15 @@ pub(super) fn report(mut error: clap::Error, wants_json: bool) -> ExitCode {
         print_json("TB-USAGE", exit, summary, &[]);
     }
     exit.into()
+}
+
+/// A malformed header or variable may well be a secret that was given in place of its reference.
+fn hide_secret(error: &mut clap::Error) {
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    let may_be_secret = flag.starts_with("--header ") || flag.starts_with("--env ");
+    if may_be_secret && error.kind() == ErrorKind::ValueValidation {
+        error.insert(ContextKind::InvalidValue, ContextValue::String("…".to_owned()));
+    }
 }
 
 fn correct_tip(error: &mut clap::Error) {

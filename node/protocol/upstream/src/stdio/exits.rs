@@ -54,13 +54,18 @@ impl ChildExits {
         }
         let owner = child.tenant.owner;
         let calls = history.unanswered.iter().map(|call| Uuid::from_bytes(call.0).to_string());
+        // After a call, stderr may repeat its arguments, which only auditors may read.
+        let words = (!history.has_seen_arguments).then(|| stderr.replace('\n', " | "));
+        let advice =
+            format!("an auditor can read its stderr with `tollbook server show {server} --stderr`");
         // Support bundles leave out the field `words`.
         tracing::warn!(
             server,
             grant = owner.grant_text(),
             call = Some(Vec::from_iter(calls).join(",")).filter(|calls| !calls.is_empty()),
             status = reason,
-            words = stderr.replace('\n', " | "),
+            advice = (words.is_none() && !stderr.is_empty()).then_some(advice),
+            words,
             "{}",
             if child.tenant.is_stream {
                 "the stream of an HTTP+SSE server ended unexpectedly"

@@ -61,6 +61,26 @@ pub(super) struct ServerVariables<'a> {
     pub(super) secrets: &'a [String],
 }
 
+impl ServerVariables<'_> {
+    /// A command with the value of each of these variables in place of `{env:NAME}`. So a server
+    /// that takes its key only as an argument can get it from the credential store.
+    fn filled_into(self, command: &[String]) -> Vec<String> {
+        let value_of = |name: &str| self.values.iter().rfind(|it| it.0 == name)?.1.to_str();
+        let fill = |word: &String| {
+            let mut pieces = word.split("{env:");
+            let mut filled = pieces.next().unwrap_or_default().to_owned();
+            for piece in pieces {
+                match piece.split_once('}').and_then(|(name, rest)| Some([value_of(name)?, rest])) {
+                    Some(replaced) => filled.extend(replaced),
+                    None => filled.extend(["{env:", piece]),
+                }
+            }
+            filled
+        };
+        command.iter().map(fill).collect()
+    }
+}
+
 /// A supervisor that is ready to start.
 pub(super) struct Supervisor {
     command: Command,
@@ -145,6 +165,7 @@ impl Launcher {
         let prepared = hosts.map(|hosts| self.relays.prepare(hosts, holder, variables.secrets));
         let relay;
         (relay, spec.network) = prepared.transpose()?.unzip();
+        spec.command = variables.filled_into(&spec.command);
         let command = command(&spec, variables.values).into();
         Ok(Supervisor { command, relay })
     }
@@ -215,7 +236,7 @@ impl Launcher {
         let files = texts().filter(|it| it.starts_with('/') && Path::new(it).is_file());
         let files = files.chain(INSTALLER_SETTINGS).map(PathBuf::from);
         spec.reads = stdio.is_limited().then(|| files.collect());
-        (spec.writes, spec.command) = (Vec::new(), package.installer());
+        (spec.writes, spec.command) = (Vec::new(), variables.filled_into(&package.installer()));
         let hosts = stdio.network.as_ref();
         let hosts = hosts.map(|hosts| hosts.with(&package.registries(texts())));
         let prepared =

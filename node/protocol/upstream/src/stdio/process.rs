@@ -87,9 +87,16 @@ impl ProcessRun {
                 exited.cancelled().await;
                 tokio::time::sleep(LAST_WORDS_WAIT).await;
             };
-            let server = &self.slot.child.server_name;
-            // Support bundles leave out the field `words`.
-            let log = |words: &str| tracing::debug!(server, words, "stderr of a stdio server");
+            let child = &self.slot.child;
+            let log = |words: &str| {
+                // After a call, stderr may repeat its arguments, which only auditors may read.
+                if tracing::enabled!(tracing::Level::DEBUG)
+                    && !child.routing.lock().history.has_seen_arguments
+                {
+                    // Support bundles leave out the field `words`.
+                    tracing::debug!(server = child.server_name, words, "stderr of a stdio server");
+                }
+            };
             tokio::select! {
                 () = tail.read(stderr, &self.hidden, log) => {}
                 () = late => {}

@@ -243,7 +243,7 @@ fn snake_case(name: &str) -> String {
 
 fn has_secret(text: &str) -> bool {
     let mut found = false;
-    Detector::SecretsV2.each(text, &mut |_| found = true);
+    Detector::Secrets.each(text, &mut |_| found = true);
     found
 }
 

@@ -98,7 +98,13 @@ pub(super) fn of(
             role_names(roles)
         ));
     }
-    let named = facts.costs.keys().chain(facts.classes.keys());
+    for tool in facts.signed_links.iter().filter(|tool| has_tool(tool)) {
+        all.push(format!(
+            "The signed links of `{tool}` are delivered whole. Anyone who gets one from the agent \
+             can use it until it expires."
+        ));
+    }
+    let named = facts.costs.keys().chain(facts.classes.keys()).chain(&facts.signed_links);
     let absent = BTreeSet::from_iter(named.filter(|tool| !has_tool(tool)));
     if !absent.is_empty() {
         all.push(format!("The facts name tools that this server lacks: {}.", listed(absent)));

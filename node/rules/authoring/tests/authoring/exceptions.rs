@@ -141,3 +141,33 @@ fn unusable_facts_are_refused() {
         assert!(checked.is_err(), "{facts}");
     }
 }
+
+#[test]
+fn a_change_that_carries_the_mark_of_a_redaction_asks() {
+    assert_decisions(
+        &generated(&json!({"work_folders": ["/work"]})),
+        r#"
+        allow,allow write_file {"path":"/work/a.ini","content":"key = 1"}
+        ask,ask write_file {"path":"/work/a.ini","content":"key = [redacted]"}
+        ask,ask transfer_to_agent {"summary":{"notes":["[redacted]"]}}
+        "#,
+    );
+}
+
+#[test]
+fn the_summary_names_the_tools_whose_signed_links_would_break() {
+    let tools = described(&[
+        tool("get_upload", "Returns a pre-signed URL.", "name"),
+        tool("getDownloadUrl", "", "name"),
+        tool("get_page", "Downloads a URL that the user has signed off.", "url"),
+    ]);
+    let with = |facts: Value| {
+        let facts = OperatorFacts::parse(&facts.to_string()).unwrap();
+        recommend_with(&tools, Some("files"), false, &facts).unwrap()
+    };
+    assert!(with(json!({})).warnings[0].contains(": `getDownloadUrl`, `get_upload`. "));
+    let allowed = with(json!({"signed_links": ["get_upload", "getDownloadUrl", "absent"]}));
+    assert_eq!(allowed.warnings, [""; 0]);
+    let rule = &allowed.policy.parse::<Value>().unwrap()["tools"]["*"]["results"][0];
+    assert_eq!(rule["keep_links_of"], json!(["getDownloadUrl", "get_upload"]));
+}

@@ -25,8 +25,16 @@ fn assert_treatments(found: &Recommendation, read_only: bool, server: &str) {
         let lists = ["deny_if", "limits"].map(|list| &document["tools"][&tool.name][list]);
         for rule in lists.into_iter().filter_map(Value::as_array).flatten() {
             assert!(rule["on_deny"].is_string(), "{rule}");
-            assert!(rule["ask"].is_null() || shown.treatment != ToolTreatment::Allow, "{tool:?}");
+            let is_for_mark = rule["conditions"][0]["value"] == "redactions";
+            let asks = !rule["ask"].is_null() && !is_for_mark;
+            assert!(!asks || shown.treatment != ToolTreatment::Allow, "{tool:?}");
         }
+        let guards_mark = lists[0][0]["conditions"][0]["value"] == "redactions";
+        assert_eq!(
+            guards_mark,
+            !tool.is(Read) && shown.treatment != ToolTreatment::Deny,
+            "{tool:?}"
+        );
         let is_restricted =
             RESTRICTED.iter().any(|(entry, name)| tool.name == *name && server.contains(entry));
         let (before, after) = match () {

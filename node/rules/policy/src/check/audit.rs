@@ -15,8 +15,16 @@ use crate::path::{Path, PathStep};
 
 impl<'d> Checker<'d> {
     pub(super) fn audit(&mut self, value: Value<'d>) -> AuditSection {
-        let known = ["level", "capture", "required", "clear", "tools", "denied_bytes_per_day"];
-        let Some([level, capture, required, clear, tools, denied_bytes]) =
+        let known = [
+            "level",
+            "capture",
+            "required",
+            "clear",
+            "tools",
+            "denied_bytes_per_day",
+            "large_bytes_per_day",
+        ];
+        let Some([level, capture, required, clear, tools, denied_bytes, large_bytes]) =
             self.fields(value, "`audit`", known)
         else {
             return AuditSection::default();
@@ -32,7 +40,19 @@ impl<'d> Checker<'d> {
             let fault = "`denied_bytes_per_day` must be a whole number of bytes";
             self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });
-        AuditSection { fields, clear, denied_bytes, tools: tools.unwrap_or_default(), omitted }
+        let large_bytes = large_bytes.and_then(|bytes| {
+            self.needs(LanguageVersion::Release2_0);
+            let fault = "`large_bytes_per_day` must be a whole number of bytes";
+            self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
+        });
+        AuditSection {
+            fields,
+            clear,
+            denied_bytes,
+            large_bytes,
+            tools: tools.unwrap_or_default(),
+            omitted,
+        }
     }
 
     fn clear_path(&mut self, place: Value<'d>, omitted: &OmittedKeys) -> Option<Path> {

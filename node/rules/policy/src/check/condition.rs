@@ -68,8 +68,7 @@ impl<'d> Checker<'d> {
             let fault = format!("`{}` can only be used in a `deny_if` rule", operator.name());
             self.or_error(in_deny_if.then_some(()), code::OPERATOR, value, &fault)?;
         }
-        let is_on_root = path.as_ref().is_some_and(|path| path.steps.is_empty());
-        let test = self.predicate((value, operand), operator, is_on_root);
+        let test = self.predicate((value, operand), operator, path.as_ref());
         Some(Condition { path: path?, operator, test: test? })
     }
 
@@ -78,10 +77,10 @@ impl<'d> Checker<'d> {
         &mut self,
         (value, operand): (Value<'d>, Option<Value<'d>>),
         operator: Operator,
-        is_on_root: bool,
+        path: Option<&Path>,
     ) -> Option<Predicate> {
         match operand {
-            Some(operand) if self.is_exact(operand) => self.test(operator, operand, is_on_root),
+            Some(operand) if self.is_exact(operand) => self.test(operator, operand, path),
             // The `null` or ambiguous number has already been reported.
             Some(_) => None,
             None if operator == Operator::Exists => {
@@ -193,8 +192,9 @@ impl<'d> Checker<'d> {
         &mut self,
         operator: Operator,
         value: Value<'d>,
-        is_on_root: bool,
+        path: Option<&Path>,
     ) -> Option<Predicate> {
+        let is_on_root = path.is_some_and(|path| path.steps.is_empty());
         let not = |test: Option<Predicate>| test.map(|test| Predicate::Not(Box::new(test)));
         match operator {
             Operator::Eq => self.equals(operator, value),
@@ -214,7 +214,7 @@ impl<'d> Checker<'d> {
             Operator::NotContains => not(self.contains(operator, value)),
             Operator::Regex => self.regex(operator, value),
             Operator::NotRegex => not(self.regex(operator, value)),
-            Operator::Has => self.has(value),
+            Operator::Has => self.has(value, path.and_then(Path::last_key).unwrap_or_default()),
             Operator::PathIn => self.directories(operator, value),
             Operator::NotPathIn => not(self.directories(operator, value)),
             Operator::UrlIn => self.places(operator, value),

@@ -10,7 +10,7 @@ use core::ops::RangeInclusive;
 
 use super::fields::{Checker, quoted};
 use crate::constant::number;
-use crate::detect::Detector;
+use crate::detect::{Detector, DetectorTest};
 use crate::finding::code;
 use crate::goregex::Finder;
 use crate::json::Value;
@@ -43,6 +43,11 @@ pub(super) fn duration_seconds(time: Value<'_>, range: RangeInclusive<u32>) -> O
     count.checked_mul(*unit).filter(|seconds| range.contains(seconds))
 }
 
+/// A name that stored policies have, and that no message suggests.
+fn former_detector(word: Value<'_>) -> Option<(&'static str, Detector)> {
+    Detector::NAMED.into_iter().find(|(name, _)| name.ends_with("_v2") && word.is_str(name))
+}
+
 impl<'d> Checker<'d> {
     /// Returns `read`, and reports `fault` if it is `None`.
     pub(super) fn or_error<T>(
@@ -64,19 +69,23 @@ impl<'d> Checker<'d> {
         self.word(value, "`schema`", code::WORD, &words)
     }
 
-    pub(super) fn has(&mut self, value: Value<'d>) -> Option<Predicate> {
+    pub(super) fn has(&mut self, value: Value<'d>, field: &str) -> Option<Predicate> {
         self.controls_tools = true;
         let words = [
             ("secrets", Detector::Secrets),
-            ("secrets_v2", Detector::SecretsV2),
             ("hidden", Detector::Hidden),
             ("cards", Detector::Cards),
             ("ibans", Detector::Ibans),
-            ("cards_v2", Detector::CardsV2),
-            ("ibans_v2", Detector::IbansV2),
+            ("redactions", Detector::Redactions),
         ];
-        let detector = self.word(value, "the `value` of `has`", code::WORD, &words)?;
-        Some(Predicate::Has(self.detector(detector)))
+        let detector = match former_detector(value) {
+            Some((_, detector)) => detector,
+            None => self.word(value, "the `value` of `has`", code::WORD, &words)?,
+        };
+        Some(Predicate::Has(DetectorTest {
+            detector: self.detector(detector),
+            field: field.into(),
+        }))
     }
 
     /// Notes the version of the language that a detector needs.
@@ -88,6 +97,7 @@ impl<'d> Checker<'d> {
             Detector::SecretsV2 => LanguageVersion::SecretsV2,
             Detector::Cards | Detector::Ibans => LanguageVersion::Release1_1,
             Detector::CardsV2 | Detector::IbansV2 => LanguageVersion::Release1_2,
+            Detector::Redactions => LanguageVersion::Release2_0,
         });
         detector
     }
@@ -138,8 +148,9 @@ impl<'d> Checker<'d> {
 
     fn result_rule(&mut self, rule: Value<'d>) -> Option<ResultRule> {
         let what = "a rule of `results`";
-        let [find, value, except, action, on_deny, keep_last] =
-            self.fields(rule, what, ["find", "value", "except", "do", "on_deny", "keep_last"])?;
+        let known = ["find", "value", "except", "do", "on_deny", "keep_last", "keep_links_of"];
+        let [find, value, except, action, on_deny, keep_last, keep_links_of] =
+            self.fields(rule, what, known)?;
         for name in ["find", "do"] {
             if rule.get(name).is_none() {
                 self.missing(rule, what, name);
@@ -160,7 +171,24 @@ impl<'d> Checker<'d> {
             let fault = "`keep_last` is from 1 to 4, in a rule that redacts `cards` or `ibans`";
             self.or_error(kept.filter(|it| fits && (1..=4).contains(it)), code::FIND, count, fault)
         })?;
-        Some(ResultRule { name: String::new(), find, withholds: withholds?, keep_last, on_deny })
+        let keep_links_of = keep_links_of.map(|tools| self.link_tools(tools, &find));
+        Some(ResultRule {
+            name: String::new(),
+            find,
+            withholds: withholds?,
+            keep_last,
+            keep_links_of: keep_links_of.unwrap_or_default(),
+            on_deny,
+        })
+    }
+
+    fn link_tools(&mut self, tools: Value<'d>, find: &Find) -> Vec<String> {
+        self.needs(LanguageVersion::Release2_0);
+        if !matches!(find, Find::Secrets(_)) {
+            let message = "only a rule that finds `secrets` takes `keep_links_of`";
+            self.findings.error(code::FIND, tools, message.into());
+        }
+        self.names(tools, "`keep_links_of`").into_iter().map(|(_, name)| name.into()).collect()
     }
 
     fn find(
@@ -169,22 +197,12 @@ impl<'d> Checker<'d> {
         value: Option<Value<'d>>,
         except: Option<Value<'d>>,
     ) -> Option<Find> {
-        let words = [
-            "size",
-            "regex",
-            "secrets",
-            "secrets_v2",
-            "hidden",
-            "urls",
-            "emails",
-            "cards",
-            "ibans",
-            "cards_v2",
-            "ibans_v2",
-            "check",
-        ]
-        .map(|word| (word, word));
-        let word = self.word(find, "`find`", code::WORD, &words)?;
+        let words =
+            ["size", "regex", "secrets", "hidden", "urls", "emails", "cards", "ibans", "check"];
+        let word = match former_detector(find) {
+            Some((word, _)) => word,
+            None => self.word(find, "`find`", code::WORD, &words.map(|word| (word, word)))?,
+        };
         let (place, fault) = match (word, value, except) {
             ("size", Some(value), None) => {
                 return self.whole(value, "the `value` of `size`", 0).map(Find::Size);

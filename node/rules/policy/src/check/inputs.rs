@@ -116,7 +116,7 @@ impl<'d> Checker<'d> {
         let (check, is_negated) = if let (Input::TimeOfDay, Some(operand)) = (&input, operand) {
             self.time_of_day(operator, operand)?
         } else {
-            let test = self.predicate((condition, operand), operator, false)?;
+            let test = self.predicate((condition, operand), operator, None)?;
             if let Some(operand) = operand.filter(|_| operator != Operator::Exists) {
                 self.check_input_operand(&input, operator, operand);
             }

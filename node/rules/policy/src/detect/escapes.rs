@@ -7,7 +7,7 @@ use alloc::borrow::Cow;
 use alloc::string::String;
 use core::ops::Range;
 
-use super::hidden::is_invisible;
+use super::hidden::{is_ignorable, is_invisible, may_begin_ignorable};
 use super::{Show, after, part, run_end};
 use crate::scan;
 
@@ -17,9 +17,13 @@ const LAYERS_MAX: usize = 4;
 const COLOUR_BYTES_MAX: usize = 40;
 const ESC: char = '\x1b';
 
-/// Which escapes are resolved. Each includes those before it.
+/// Which escapes are resolved. From `Backslash` on, each includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Encodings {
+    /// Only invisible characters and colour codes, escaped or not. They are dropped.
+    Invisible,
+    /// The escapes of one JSON string, exactly.
+    Json,
     /// The backslash escapes of JSON and most programming languages, at any depth of quoting.
     Backslash,
     /// HTML entities. A terminal's colour code reads as a space.
@@ -59,6 +63,23 @@ impl<'t> Decoded<'t> {
         Self { written, encodings, text }
     }
 
+    /// The text as a reader sees it.
+    pub(crate) fn visible(written: &'t str) -> Self {
+        Self::of(written, Encodings::Invisible)
+    }
+
+    /// Maps offsets in the original, which must not decrease, to those in the decoded text.
+    pub(super) fn decoded_offsets(&self) -> impl FnMut(usize) -> usize {
+        let mut escapes = sequences(self.written, self.encodings).peekable();
+        let mut removed = 0;
+        move |at| {
+            while let Some(escape) = escapes.next_if(|escape| escape.written.start < at) {
+                removed += escape.written.len() - escape.meaning.map_or(0, char::len_utf8);
+            }
+            self.text.floor_char_boundary(at.saturating_sub(removed))
+        }
+    }
+
     pub(crate) fn has_escapes(&self) -> bool {
         matches!(self.text, Cow::Owned(_))
     }
@@ -90,16 +111,61 @@ impl<'t> Decoded<'t> {
 
 /// The escape sequences of a text, from left to right.
 pub(super) fn sequences(text: &str, encodings: Encodings) -> impl Iterator<Item = EscapeSequence> {
-    let (text, mut from) = (text.as_bytes(), 0);
-    let starts = scan::places(text, |block| {
+    let mut from = 0;
+    let starts = scan::places(text.as_bytes(), move |block| {
         let is = |byte| scan::equal(block, byte);
-        is(b'\\') | is(b'%') | is(b'&') | is(b'[') | is(0x1b)
+        let escapes = is(b'\\') | is(b'%') | is(b'&');
+        if encodings == Encodings::Invisible {
+            escapes | may_begin_ignorable(block)
+        } else {
+            escapes | is(b'[') | is(0x1b)
+        }
     });
     starts.filter_map(move |at| {
-        let escape = (at >= from).then(|| sequence_at(text, at, encodings))??;
+        let escape = match encodings {
+            _ if at < from => return None,
+            Encodings::Invisible => invisible_at(text, at),
+            Encodings::Json => json_escape_at(text.as_bytes(), at),
+            Encodings::Backslash | Encodings::Markup | Encodings::All | Encodings::Joined => {
+                sequence_at(text.as_bytes(), at, encodings)
+            }
+        }?;
         from = escape.written.end;
-        Some(escape)
+        // A visible escape is read only to skip it, which keeps a run of backslashes linear.
+        let is_kept = encodings == Encodings::Invisible && escape.meaning.is_some();
+        (!is_kept).then_some(escape)
     })
+}
+
+/// The escape or the character at `start`, without a meaning if it is invisible.
+fn invisible_at(text: &str, start: usize) -> Option<EscapeSequence> {
+    let bytes = text.as_bytes();
+    let escape = percent_encoded_at(bytes, start);
+    let escape = escape.or_else(|| sequence_at(bytes, start, Encodings::Joined)).or_else(|| {
+        let plain = text.get(start..)?.chars().next()?;
+        Some(EscapeSequence { written: start..start + plain.len_utf8(), meaning: Some(plain) })
+    })?;
+    Some(EscapeSequence { meaning: escape.meaning.filter(|c| !is_ignorable(*c)), ..escape })
+}
+
+/// A character of several bytes, each of which is percent-encoded.
+fn percent_encoded_at(text: &[u8], start: usize) -> Option<EscapeSequence> {
+    let byte_at = |place: usize| {
+        let digits = after(text, start + 3 * place).strip_prefix(b"%")?;
+        u8::try_from(number(digits, 2, 16)?).ok()
+    };
+    byte_at(0).filter(|first| !first.is_ascii())?;
+    let bytes = [0, 1, 2, 3].map(|place| byte_at(place).unwrap_or(0));
+    let meaning = bytes.utf8_chunks().next()?.valid().chars().next()?;
+    Some(EscapeSequence { written: start..start + 3 * meaning.len_utf8(), meaning: Some(meaning) })
+}
+
+fn json_escape_at(text: &[u8], start: usize) -> Option<EscapeSequence> {
+    let (meaning, length) = match after(text, start).strip_prefix(b"\\")? {
+        [b'\\', ..] => ('\\', 1),
+        rest => backslash(rest)?,
+    };
+    Some(EscapeSequence { written: start..start + 1 + length, meaning: Some(meaning) })
 }
 
 fn sequence_at(text: &[u8], start: usize, encodings: Encodings) -> Option<EscapeSequence> {

@@ -198,8 +198,8 @@ impl TokenFormat {
 }
 
 /// The number of places in `run` at which a token may begin.
-pub(super) fn candidates(text: &[u8], run: Range<usize>, is_v2: bool) -> usize {
-    let index = FormatIndex::of(is_v2);
+pub(super) fn candidates(text: &[u8], run: Range<usize>) -> usize {
+    let index = FormatIndex::of(true);
     let first = index.first_place(text, run.clone());
     iter::successors(first, |at| index.next_place(text, at + 1..run.end)).count()
 }

@@ -27,6 +27,36 @@ pub(crate) fn is_invisible(c: char) -> bool {
         )
 }
 
+/// Whether a reader sees nothing of a character. This adds those that `hidden` leaves alone because
+/// ordinary text has them, such as the soft hyphen.
+pub(super) fn is_ignorable(c: char) -> bool {
+    is_invisible(c)
+        || matches!(
+            u32::from(c),
+            0xad | 0x61c | 0x17b4 | 0x17b5 | 0x180b..=0x180f | 0x2065 | 0xfff0..=0xfff8
+                | 0x1_bca0..=0x1_bca3 | 0x1_d173..=0x1_d17a | 0xe_0000..=0xe_0fff
+        )
+}
+
+/// Marks the first byte of each ignorable character, among others.
+pub(super) fn may_begin_ignorable(block: u8x32) -> u8x32 {
+    may_begin_invisible(block) | scan::equal(block, 0xd8) | scan::equal(block, 0xf0)
+}
+
+/// Marks control characters, and the UTF-8 lead bytes of the other invisible characters: 0xc2,
+/// 0xcd, 0xe1 to 0xe3, 0xef or 0xf3.
+fn may_begin_invisible(block: u8x32) -> u8x32 {
+    let is = |byte| scan::equal(block, byte);
+    let spaces = is(b'\t') | is(b'\n') | is(b'\r');
+    (scan::controls(block) ^ spaces)
+        | is(0x7f)
+        | scan::equal(block | u8x32::splat(0x20), 0xe2)
+        | is(0xcd)
+        | scan::equal(block | u8x32::splat(0x02), 0xe3)
+        | is(0xef)
+        | is(0xf3)
+}
+
 /// Joiners, direction marks and variation selectors, which emoji and many scripts use.
 fn is_joiner(c: char) -> bool {
     matches!(u32::from(c), 0x200c..=0x200f | 0xfe00..=0xfe0f)
@@ -62,20 +92,7 @@ pub(super) fn candidates(text: &str) -> usize {
 
 /// Each invisible character with its offset.
 fn invisible_characters(text: &str) -> impl Iterator<Item = (usize, char)> {
-    // Control characters, and the UTF-8 lead bytes of the other invisible characters: 0xc2, 0xcd,
-    // 0xe1 to 0xe3, 0xef or 0xf3.
-    let may_begin = |block: u8x32| {
-        let is = |byte| scan::equal(block, byte);
-        let spaces = is(b'\t') | is(b'\n') | is(b'\r');
-        (scan::controls(block) ^ spaces)
-            | is(0x7f)
-            | scan::equal(block | u8x32::splat(0x20), 0xe2)
-            | is(0xcd)
-            | scan::equal(block | u8x32::splat(0x02), 0xe3)
-            | is(0xef)
-            | is(0xf3)
-    };
-    let places = scan::places(text.as_bytes(), may_begin);
+    let places = scan::places(text.as_bytes(), may_begin_invisible);
     places.filter_map(|at| Some((at, text.get(at..)?.chars().next().filter(|c| is_invisible(*c))?)))
 }
 

@@ -9,6 +9,7 @@ use super::names::{
     NAME_BYTES_MAX, SecretKind, contains_in_any_case, has_small_letter, kind_at, may_end_name,
     name_before, skip, skip_back,
 };
+use super::secrets::{SearchHints, SecretList};
 use super::words::{SAMPLE_BYTES, has_both_cases, is_words, percent_in_words};
 use super::{
     Literals, Show, after, before, contains, is_base64url, is_unspaced, part, run_end, run_start,
@@ -16,8 +17,10 @@ use super::{
 use crate::scan;
 
 const KEY_BYTES_MIN: usize = 16;
-const PASSWORD_BYTES: Range<usize> = 6..129;
+pub(super) const PASSWORD_BYTES: Range<usize> = 6..129;
+const ID_BYTES_MAX: usize = 64;
 const USER_BYTES_MAX: usize = 256;
+const NO_BREAK_SPACE: &[u8] = "\u{a0}".as_bytes();
 const DJANGO_PREFIX: &[u8] = b"django-insecure-";
 
 const SCHEMES: [&str; 7] = ["bearer", "basic", "token", "bot", "apikey", "ssws", "key"];
@@ -37,14 +40,15 @@ static MARKERS: Lazy<Literals> =
     Lazy::new(|| Literals::new(&["assword", "ASSWORD", "@tcp(", "@unix(", " -u", " --user"]));
 
 /// Reports the secrets after `=`, `:` or an XML tag, then the passwords without such a separator.
-pub(super) fn each(text: &[u8], show: Show<'_>) {
+pub(super) fn each(text: &[u8], list: SecretList, hints: &mut SearchHints, show: Show<'_>) {
     let (has_marker, mut from) = (Lazy::get(&MARKERS).find(text, 0).is_some(), 0);
     for at in separators(text, has_marker) {
+        note_json_key(text, at, hints);
         let found = match after(text, at) {
             _ if at < from => None,
             [b':', b'/', b'/', ..] => in_url(text, at + 3),
-            [b':', ..] => assigned(text, at).or_else(|| after_user_flag(text, at)),
-            _ => assigned(text, at),
+            [b':', ..] => assigned(text, at, list).or_else(|| after_user_flag(text, at)),
+            _ => assigned(text, at, list),
         };
         if let Some(found) = found {
             from = found.end;
@@ -53,7 +57,7 @@ pub(super) fn each(text: &[u8], show: Show<'_>) {
     }
     for at in has_marker.then(|| Lazy::get(&MARKERS).places(text)).into_iter().flatten() {
         let found = match text.get(at) {
-            Some(b'a' | b'A') => after_word(text, at),
+            Some(b'a' | b'A') => after_word(text, at, list),
             Some(b'@') => in_go_dsn(text, at),
             Some(_) | None => None,
         };
@@ -62,9 +66,30 @@ pub(super) fn each(text: &[u8], show: Show<'_>) {
 }
 
 /// The number of places at which [`each`] may find a secret.
-pub(super) fn candidates(text: &[u8]) -> usize {
-    let markers = Lazy::get(&MARKERS).places(text).count();
-    markers + separators(text, markers > 0).count()
+pub(super) fn candidates(text: &[u8], hints: &mut SearchHints) -> usize {
+    let mut count = Lazy::get(&MARKERS).places(text).count();
+    for at in separators(text, count > 0) {
+        note_json_key(text, at, hints);
+        count += 1;
+    }
+    count
+}
+
+/// Notes what kind of JSON key is before a separator, if any.
+fn note_json_key(text: &[u8], separator: usize, hints: &mut SearchHints) {
+    let key_end = skip_back(text, separator, b" \t\r\n");
+    let ends_with = |word: &str| {
+        part(text, key_end.saturating_sub(word.len())..key_end)
+            .eq_ignore_ascii_case(word.as_bytes())
+    };
+    if ends_with("\"") {
+        let opens_list = text.get(skip(text, separator + 1, b" \t\r\n")) == Some(&b'[');
+        hints.has_secret_key = true;
+        hints.has_distant_name |= opens_list || ends_with("value\"");
+    } else if text.get(separator) == Some(&b'=') {
+        // In a list of cookies, the header's name can be on an earlier line.
+        hints.has_distant_name |= ends_with("sid") || ends_with("session");
+    }
 }
 
 /// The separators that may be followed by a secret.
@@ -82,12 +107,17 @@ fn separators(text: &[u8], has_marker: bool) -> impl Iterator<Item = usize> {
 
 /// The password of `--password …`, `.netrc`, SQL's `PASSWORD '…'` and `define('PASSWORD', '…')`.
 /// `marker` is the place of the word's second letter.
-fn after_word(text: &[u8], marker: usize) -> Option<Range<usize>> {
+fn after_word(text: &[u8], marker: usize, list: SecretList) -> Option<Range<usize>> {
     let name = name_before(text, marker + "assword".len());
-    let (written, at) = (part(text, name.clone()), skip(text, name.end, b" \t\"',"));
+    let written = part(text, name.clone());
+    let is_listed_flag = list >= SecretList::Third
+        && written.starts_with(b"--")
+        && after(text, name.end).starts_with(b"\",");
+    let at = skip(text, name.end, if is_listed_flag { b" \t\r\n\"," } else { b" \t\"'," });
     let gap = part(text, name.end..at);
     let quote = gap.last().copied().filter(|b| b"\"'".contains(b));
     let fits = match gap {
+        [.., b'"'] if is_listed_flag => true,
         [b'"' | b'\'', b',', .., b'"' | b'\''] => {
             let is_argument = before(text, skip_back(text, name.start, b" \"'")).ends_with(b"(");
             is_argument && !has_small_letter(written)
@@ -127,18 +157,39 @@ fn in_go_dsn(text: &[u8], sign: usize) -> Option<Range<usize>> {
 
 /// Reports the key at `at` if only spaces, quotes or brackets separate it from its name, as in
 /// `Bearer …`, `--token …`, `setApiKey("…")` or a table.
-pub(super) fn after_space(text: &[u8], at: usize, show: Show<'_>) {
-    if let Some(end) = name_end_before_space(text, at)
-        && (is_bearer(text, end) || kind_at(text, end).is_some())
+pub(super) fn after_space(text: &[u8], at: usize, list: SecretList, show: Show<'_>) {
+    let Some(end) = name_end_before_space(text, at, list) else { return };
+    let kind = if is_bearer(text, end) { Some(SecretKind::Key) } else { kind_at(text, end, list) };
+    if let Some(kind) = kind
         && let Some(found) = key(text, at)
+        && !is_ordinary_id(kind, part(text, found.clone()))
     {
         show(found);
     }
 }
 
+/// Whether a value only identifies something, although a secret could have its name.
+fn is_ordinary_id(kind: SecretKind, value: &[u8]) -> bool {
+    match kind {
+        SecretKind::Key | SecretKind::Password => false,
+        SecretKind::SessionId => {
+            value.len() <= ID_BYTES_MAX && value.iter().all(|b| is_base64url(*b))
+        }
+        SecretKind::Token => match value {
+            // The address of a currency's contract on a blockchain.
+            [b'0', b'x', digits @ ..] => {
+                digits.len() == 40 && digits.iter().all(u8::is_ascii_hexdigit)
+            }
+            // A time, as in a row of a table.
+            [b'1' | b'2', _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', ..] => true,
+            _ => false,
+        },
+    }
+}
+
 /// Whether [`after_space`] may find a key.
 pub(super) fn may_follow_name(text: &[u8], at: usize) -> bool {
-    name_end_before_space(text, at)
+    name_end_before_space(text, at, SecretList::Third)
         .is_some_and(|end| is_bearer(text, end) || may_end_name(text, end))
 }
 
@@ -146,9 +197,16 @@ fn is_bearer(text: &[u8], end: usize) -> bool {
     part(text, end.saturating_sub(6)..end).eq_ignore_ascii_case(b"bearer")
 }
 
-fn name_end_before_space(text: &[u8], at: usize) -> Option<usize> {
+fn name_end_before_space(text: &[u8], at: usize, list: SecretList) -> Option<usize> {
     let is_gap = |b| matches!(b, b' ' | b'\t' | b'"' | b'\'' | b'`' | b'(' | b'|');
     let mut end = run_start(text, at.saturating_sub(NAME_BYTES_MAX)..at, is_gap);
+    // A list can have a line for each word of a command.
+    if list >= SecretList::Third
+        && let [.., b'"', b',', b'\n'] | [.., b'"', b',', b'\r', b'\n'] = before(text, end)
+        && before(text, at).ends_with(b"\"")
+    {
+        end = skip_back(text, end, b"\r\n");
+    }
     // `define('API_KEY', '…')`
     if let [.., b'"' | b'\'', b','] = before(text, end)
         && matches!(before(text, at), [.., b'"' | b'\''])
@@ -170,7 +228,7 @@ fn name_end_before_sign(text: &[u8], separator: usize) -> usize {
     }
 }
 
-fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
+fn assigned(text: &[u8], separator: usize, list: SecretList) -> Option<Range<usize>> {
     let mut name_end = name_end_before_sign(text, separator);
     if !may_end_name(text, name_end) {
         return None;
@@ -188,11 +246,14 @@ fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
     if is("value") || (sign == b'=' && (is("str") || is("string"))) {
         name_end = skip_back(text, name_end - name.len(), b" \t\r\n\"':,&");
     }
-    let kind = kind_at(text, name_end)?;
+    let kind = kind_at(text, name_end, list)?;
     let near = before(text, separator + NAME_BYTES_MAX);
     let signs_end = run_end(before(text, separator + 2), separator + 1, |b| b"=>".contains(&b));
     let bold_end = signs_end + if after(text, signs_end).starts_with(b"** ") { 2 } else { 0 };
     let mut at = run_end(near, bold_end, |b| matches!(b, b' ' | b'\t'));
+    if list >= SecretList::Third && after(text, at).starts_with(NO_BREAK_SPACE) {
+        at += NO_BREAK_SPACE.len();
+    }
     if let Some(found) = on_next_line(text, at, sign) {
         return Some(found);
     }
@@ -223,6 +284,7 @@ fn assigned(text: &[u8], separator: usize) -> Option<Range<usize>> {
     whole
         .filter(|whole| is_key_with_symbols(text, whole, quote, is_setting))
         .or_else(|| key(text, at))
+        .filter(|found| !is_ordinary_id(kind, part(text, found.clone())))
 }
 
 /// The key that fills the next line, if nothing but YAML's `|` or `>-` follows the sign.

@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use regex_automata::util::lazy::Lazy;
 
+use super::secrets::SecretList;
 use super::{after, before, is_base64url, part, run_end, run_start};
 
 pub(super) const NAME_BYTES_MAX: usize = 48;
@@ -77,6 +78,11 @@ const NO_SECRETS: [&str; 26] = [
     "skip",
     "sync",
 ];
+/// More such words before `token`, from the third list on.
+const HANDLES: [&str; 11] = [
+    "approval", "confirm", "file", "folder", "lock", "paging", "scroll", "starting", "task",
+    "upload", "version",
+];
 /// Suffixes that may follow the name of a secret, as in `API_KEY_PROD`.
 const STAGES: [&str; 7] = ["prod", "production", "live", "dev", "staging", "test", "value"];
 /// Kubernetes objects that a chart refers to by name.
@@ -91,6 +97,10 @@ pub(super) enum SecretKind {
     Key,
     /// Possibly chosen by a user.
     Password,
+    /// A key, unless it is a plain ID. Many tools return the ID of a session for the next call.
+    SessionId,
+    /// A key, unless it is a time or the address of a currency.
+    Token,
 }
 
 /// The ends of all names, in lower case and with the last letter in the lowest byte.
@@ -174,8 +184,18 @@ pub(super) fn name_before(text: &[u8], end: usize) -> Range<usize> {
     run_start(text, end.saturating_sub(NAME_BYTES_MAX)..end, is_base64url)..end
 }
 
+/// Whether the value of a field with this name may be a secret, or may have a cookie with one.
+pub(super) fn names_secret(name: &[u8]) -> bool {
+    // A form's field can be called `user[password]`.
+    let end = skip_back(name, name.len(), b" ]*");
+    let ends_with = |word: &str| {
+        part(name, end.saturating_sub(word.len())..end).eq_ignore_ascii_case(word.as_bytes())
+    };
+    kind_at(name, end, SecretList::Third).is_some() || ends_with("cookie") || ends_with("cookies")
+}
+
 /// The kind of secret, if any, that the name ending at `end` indicates.
-pub(super) fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
+pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<SecretKind> {
     if !may_end_name(text, end) {
         return None;
     }
@@ -197,9 +217,10 @@ pub(super) fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
     let is_variable = written.len() > last_word.len() && !has_small_letter(written);
     // Alone, `PASS:` is the result of a test.
     let is_assigned = after(text, skip(text, end, b" ")).starts_with(b"=");
-    let is_directory = matches!(written, b"PWD" | b"OLDPWD")
+    let is_directory = (matches!(written, b"PWD" | b"OLDPWD")
+        || (list >= SecretList::Third && written == b"pwd"))
         && !before(text, place.start).ends_with(b";")
-        && text.get(skip(text, end, b" =:\"'")) == Some(&b'/');
+        && text.get(value_start(text, end, list)) == Some(&b'/');
     if is_directory {
         return None;
     }
@@ -210,7 +231,25 @@ pub(super) fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
         return Some(SecretKind::Password);
     }
     let is_in_query = matches!(before(text, place.start), [.., b'?' | b'&']);
+    if list >= SecretList::Third {
+        // A signed link's credential is only the signer's name and a date.
+        if ends(name, &["amzcredential", "googcredential"]) {
+            return None;
+        }
+        if ends(name, &["googsignature"]) || (is_in_query && is_last("signature")) {
+            return Some(SecretKind::Key);
+        }
+        // Cookies and variables have other spellings, or an `=`.
+        if ends(name, &["sessionid"]) && written != b"sessionid" && has_small_letter(written) {
+            return Some(if is_assigned { SecretKind::Key } else { SecretKind::SessionId });
+        }
+    }
     let is_key = if let Some(kind) = name.strip_suffix(b"token") {
+        if list >= SecretList::Third && !is_variable && !is_passed_on(kind, word_starts) {
+            let mut rests = HANDLES.iter().filter_map(|word| kind.strip_suffix(word.as_bytes()));
+            let is_handle = rests.any(|rest| (word_starts >> rest.len()) & 1 == 1);
+            return (!is_handle).then_some(SecretKind::Token);
+        }
         // AWS's `ClientToken` makes a request idempotent. A variable of that name is a credential.
         !is_passed_on(kind, word_starts)
             || ends(kind, &["vaultclient", "statuspage"])
@@ -226,6 +265,15 @@ pub(super) fn kind_at(text: &[u8], end: usize) -> Option<SecretKind> {
             || (ends(name, &["session", "sid"]) && is_cookie(text, end))
     };
     is_key.then_some(SecretKind::Key)
+}
+
+/// Where the value of the name that ends at `end` begins, also in `name: PWD, value: …`.
+fn value_start(text: &[u8], end: usize, list: SecretList) -> usize {
+    let next = skip(text, end, b" ,\"'\t\r\n");
+    let key = next..next + "value".len();
+    let is_pair =
+        list >= SecretList::Third && part(text, key.clone()).eq_ignore_ascii_case(b"value");
+    skip(text, if is_pair { key.end } else { end }, b" =:\"'")
 }
 
 /// Writes the letters of a name in lower case. Returns their count, and a bit for each letter that

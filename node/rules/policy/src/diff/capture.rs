@@ -10,7 +10,7 @@ use crate::audit::{AuditFields, AuditLevel, Capture, CaptureRule};
 use crate::constant::number;
 use crate::finding::push_token;
 use crate::json::Value;
-use crate::limits::DENIED_BYTES_PER_DAY;
+use crate::limits::{DENIED_BYTES_PER_DAY, LARGE_BYTES_PER_DAY};
 
 impl Changes {
     pub(super) fn capture(&mut self, old: Value<'_>, new: Value<'_>) {
@@ -24,6 +24,7 @@ impl Changes {
                 format!("the budget for denied calls falls from {before} to {after} bytes a day");
             self.add(Direction::Loosens, None, (None, Some("/audit".into())), text);
         }
+        self.large_budget(sections);
         let named = sections.iter().flatten().filter_map(|it| it.get("tools"));
         let named = named.flat_map(Value::entries);
         let named: BTreeSet<Cow<'_, str>> = named.filter_map(|(name, _)| name.as_str()).collect();
@@ -52,6 +53,21 @@ impl Changes {
             };
             self.add(direction, tool, (old, new), text.into());
         }
+    }
+
+    fn large_budget(&mut self, sections: [Option<Value<'_>>; 2]) {
+        let [before, after] =
+            sections.map(|section| number(section?.get("large_bytes_per_day")?)?.as_whole());
+        if before == after {
+            return;
+        }
+        let [from, to] = [before, after].map(|bytes| bytes.unwrap_or(LARGE_BYTES_PER_DAY));
+        // A guardrail that states no budget has no limit of its own, not even the default.
+        let is_tighter = after.is_some() && to <= from;
+        let direction = if is_tighter { Direction::Tightens } else { Direction::Loosens };
+        let text =
+            format!("the budget for large arguments changes from {from} to {to} bytes a day");
+        self.add(direction, None, (None, Some("/audit".into())), text);
     }
 }
 

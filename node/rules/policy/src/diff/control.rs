@@ -134,7 +134,7 @@ pub fn redacts_before_check(old: Option<Value<'_>>, new: Value<'_>, other: Value
 
 /// A label, or the fields of a rule except its message.
 fn parts(entry: Value<'_>) -> impl Iterator<Item = Value<'_>> {
-    let members = ["do", "find", "value", "except", "keep_last"]
+    let members = ["do", "find", "value", "except", "keep_last", "keep_links_of"]
         .into_iter()
         .filter_map(move |key| entry.get(key));
     members.chain(entry.chars().map(|_| entry))

@@ -68,7 +68,9 @@ impl ShellCondition {
     ) -> Result<(), Objection> {
         let edition = match edition {
             ConditionEdition::First => ShellEdition::First,
-            ConditionEdition::Second | ConditionEdition::Third => ShellEdition::Second,
+            ConditionEdition::Second | ConditionEdition::Third | ConditionEdition::Fourth => {
+                ShellEdition::Second
+            }
         };
         tollbook_shell::check(command, start, &self.rule, self, edition).map_err(|objection| {
             Objection { is_indeterminate: objection.is_indeterminate, message: objection.message }

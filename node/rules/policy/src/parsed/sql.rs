@@ -35,7 +35,9 @@ impl SqlCondition {
         })?;
         let rule = match edition {
             ConditionEdition::First => &self.first,
-            ConditionEdition::Second | ConditionEdition::Third => &self.second,
+            ConditionEdition::Second | ConditionEdition::Third | ConditionEdition::Fourth => {
+                &self.second
+            }
         };
         rule.check(&text).map_err(|objection| Objection {
             is_indeterminate: objection.is_indeterminate,

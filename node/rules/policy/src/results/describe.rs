@@ -11,10 +11,10 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::Inspection;
-use super::reader::LIMITS;
 use super::search::RuleSearch;
+use crate::detect::fields::{FieldContext, for_each_child};
 use crate::json::{Json, Kind, Value, parse_syntax, push_quoted};
-use crate::limits::REDACTION_GROWTH_BYTES;
+use crate::limits::{REDACTION_GROWTH_BYTES, RESULT_PROFILE};
 use crate::model::Find;
 
 /// The fields whose strings are written for a model or a user.
@@ -50,7 +50,7 @@ impl Inspection<'_> {
                 if key.is_str("instructions") && !allows_instructions(star, value) {
                     describing.edits.push((value.span(), "\"\"".into()));
                 } else {
-                    describing.visit(value, is_prose(key));
+                    describing.visit(value, is_prose(key), FieldContext::default());
                 }
             }
         }
@@ -77,7 +77,7 @@ impl Inspection<'_> {
                 let is_schema = value.kind() == Kind::Object;
                 describing.edits.extend(is_schema.then(|| (value.span(), schema)));
             } else if !key.is_str("name") {
-                describing.visit(value, is_prose(key));
+                describing.visit(value, is_prose(key), FieldContext::default());
             }
         }
         describing.apply(&json)
@@ -94,7 +94,7 @@ impl Inspection<'_> {
 }
 
 fn read(text: &str) -> Option<Json> {
-    parse_syntax(text.into(), &LIMITS).ok()
+    parse_syntax(text.into(), &RESULT_PROFILE).ok()
 }
 
 fn is_prose(key: Value<'_>) -> bool {
@@ -110,29 +110,27 @@ fn allows_instructions(star: Inspection<'_>, instructions: Value<'_>) -> bool {
 
 impl<'p> DescriptionFilter<'p> {
     fn new(star: Inspection<'p>) -> Self {
-        let rules = star.plans().flat_map(|plan| &plan.results);
-        Self { searches: rules.map(RuleSearch::new).collect(), edits: Vec::new(), grown: 0 }
+        let mut searches = star.searches();
+        searches.sort_by_key(RuleSearch::runs_last);
+        Self { searches, edits: Vec::new(), grown: 0 }
     }
 
     /// The depth of a document bounds the recursion.
-    fn visit(&mut self, value: Value<'_>, is_prose: bool) {
+    fn visit(&mut self, value: Value<'_>, is_prose: bool, context: FieldContext<'_>) {
         if value.kind() == Kind::String {
-            return self.redact(value, is_prose);
+            return self.redact(value, is_prose, context);
         }
-        for element in value.elements() {
-            self.visit(element, is_prose);
-        }
-        for (key, member) in value.entries() {
-            self.visit(member, self::is_prose(key));
-        }
+        for_each_child(value, context, |child| {
+            self.visit(child.value, child.key.map_or(is_prose, self::is_prose), child.context);
+        });
     }
 
-    fn redact(&mut self, value: Value<'_>, is_prose: bool) {
+    fn redact(&mut self, value: Value<'_>, is_prose: bool, context: FieldContext<'_>) {
         let mut text = value.as_str().unwrap_or_default();
         let mut is_changed = false;
         for search in &mut self.searches {
             if (is_prose || matches!(search.rule.find, Find::Secrets(_) | Find::Hidden))
-                && let Some(rest) = search.redact(&text)
+                && let Some(rest) = search.redact(context, &text)
             {
                 self.grown += rest.len().saturating_sub(text.len());
                 let fits = self.grown <= REDACTION_GROWTH_BYTES;

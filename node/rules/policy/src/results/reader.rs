@@ -2,16 +2,8 @@
 
 use alloc::string::String;
 
-use crate::json::{self, Json, ProfileLimits, TapeBuffers, Value};
-use crate::limits::{RESULT_DEPTH, RESULT_NODES};
-
-pub(crate) const LIMITS: ProfileLimits = ProfileLimits {
-    document_bytes: usize::MAX,
-    depth: RESULT_DEPTH,
-    nodes: RESULT_NODES,
-    object_keys: RESULT_NODES,
-    ..ProfileLimits::CALL
-};
+use crate::json::{self, Json, TapeBuffers, Value};
+use crate::limits::RESULT_PROFILE;
 
 /// Keeps the last message that it parsed, so that classifying and inspecting a response share that.
 /// Its buffers grow to the size of the longest message.
@@ -48,7 +40,7 @@ impl ResultReader {
             let read = self.strictly(message)?;
             self.is_strict = read.is_ok();
             let read = read.or_else(|text| {
-                json::parse_any_numbers(json::without_lone_surrogates(&text), &LIMITS)
+                json::parse_any_numbers(json::without_lone_surrogates(&text), &RESULT_PROFILE)
             });
             self.last = read.ok();
         }
@@ -67,6 +59,6 @@ impl ResultReader {
         let mut text = last.map_or_else(String::new, |last| self.tape.recycle(last).into_string());
         text.clear();
         text.push_str(message);
-        Some(json::read(text, &LIMITS, &mut self.tape))
+        Some(json::read(text, &RESULT_PROFILE, &mut self.tape))
     }
 }

@@ -7,6 +7,7 @@ use core::ops::Range;
 
 use regex_automata::util::lazy::Lazy;
 
+use crate::detect::fields::{FieldContext, JsonChild, for_each_child};
 use crate::fold::folds_to;
 use crate::json::{Kind, Value};
 
@@ -32,6 +33,8 @@ pub(super) struct Texts<'d> {
     pub(super) values: Vec<MessageText<'d>>,
     /// The keys, which cannot be redacted, each with whether it is in a tool's data.
     keys: Vec<(Cow<'d, str>, bool)>,
+    /// The text of the last content block. The official SDKs send a list as a block per item.
+    last_block: Option<Value<'d>>,
 }
 
 /// A string, or a number in a tool's data.
@@ -40,6 +43,7 @@ pub(super) struct MessageText<'d> {
     pub(super) text: Cow<'d, str>,
     pub(super) is_number: bool,
     pub(super) format: FieldFormat,
+    pub(super) context: FieldContext<'d>,
 }
 
 /// The format that clients require of a string. One invalid field makes them reject the result.
@@ -79,12 +83,12 @@ impl<'d> Texts<'d> {
         for (key, value) in message.entries() {
             match key.as_str().as_deref() {
                 Some("result" | "error" | "params") => {
-                    texts.visit(value, Within::Result, FieldFormat::Any);
+                    texts.visit(value, Within::Result, FieldFormat::Any, FieldContext::default());
                 }
                 Some("jsonrpc" | "id" | "method") => {}
                 _ => {
                     texts.keys.extend(key.as_str().map(|key| (key, false)));
-                    texts.visit(value, Within::Other, FieldFormat::Any);
+                    texts.visit(value, Within::Other, FieldFormat::Any, FieldContext::default());
                 }
             }
         }
@@ -100,7 +104,13 @@ impl<'d> Texts<'d> {
     }
 
     /// The depth of a message bounds the recursion.
-    fn visit(&mut self, value: Value<'d>, within: Within, format: FieldFormat) {
+    fn visit(
+        &mut self,
+        value: Value<'d>,
+        within: Within,
+        format: FieldFormat,
+        context: FieldContext<'d>,
+    ) {
         let number = value.number_text().filter(|_| within == Within::Structured);
         if let Some(text) = value.as_str().or_else(|| number.map(Cow::Borrowed)) {
             self.values.push(MessageText {
@@ -108,20 +118,25 @@ impl<'d> Texts<'d> {
                 text,
                 is_number: value.kind() == Kind::Number,
                 format,
+                context,
             });
+            return;
         }
-        for element in value.elements() {
-            self.visit(element, within, format);
-        }
-        for (key, member) in value.entries() {
+        for_each_child(value, context, |JsonChild { key, value: member, mut context }| {
+            let Some(key) = key else {
+                return self.visit(member, within, format, context);
+            };
             if let Some(inner) = within.below(key, member) {
                 let is_data = within == Within::Structured;
                 self.keys.extend(key.as_str().map(|key| (key, is_data)));
+                if within == Within::Content && key.is_str("text") {
+                    context = self.last_block.replace(member).map_or(context, FieldContext::after);
+                }
                 if !is_binary(value, key, member) {
-                    self.visit(member, inner, FieldFormat::of(key, within));
+                    self.visit(member, inner, FieldFormat::of(key, within), context);
                 }
             }
-        }
+        });
     }
 }
 

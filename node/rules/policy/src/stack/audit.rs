@@ -4,6 +4,7 @@
 use super::PolicyStack;
 use crate::audit::{AuditLevel, Capture, CaptureRule};
 use crate::json::Value;
+use crate::limits::LARGE_BYTES_PER_DAY;
 
 impl PolicyStack {
     /// The highest level that a policy states for this tool.
@@ -41,6 +42,13 @@ impl PolicyStack {
     pub fn denied_bytes_per_day(&self) -> u64 {
         let stated = self.guardrails().iter().filter_map(|it| it.policy.audit.denied_bytes);
         stated.fold(self.own.denied_bytes_per_day(), u64::max)
+    }
+
+    /// The bytes that the large payloads of one grant's other calls may take in a day. Beyond them
+    /// calls are denied, so a guardrail can only lower it.
+    pub fn large_bytes_per_day(&self) -> u64 {
+        let stated = self.guardrails().iter().filter_map(|it| it.policy.audit.large_bytes);
+        stated.fold(self.own.audit.large_bytes.unwrap_or(LARGE_BYTES_PER_DAY), u64::min)
     }
 }
 

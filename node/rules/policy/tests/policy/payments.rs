@@ -135,7 +135,7 @@ fn the_digits_of_an_iban_are_no_card_from_the_third_edition_on() {
 }
 
 #[test]
-fn only_the_second_lists_have_the_further_ranges_and_spellings() {
+fn the_plain_names_have_the_further_ranges_and_spellings() {
     let cards = [
         "12200000000012",
         "13540000000012",
@@ -149,7 +149,7 @@ fn only_the_second_lists_have_the_further_ranges_and_spellings() {
     for (first, second, text) in
         cards.chain(ibans.map(|it| (Detector::Ibans, Detector::IbansV2, it)))
     {
-        assert_eq!((found(first, text), found(second, text)), (vec![], vec![text]));
+        assert_eq!((found(first, text), found(second, text)), (vec![text], vec![text]));
     }
 }
 

@@ -1,6 +1,7 @@
 //! `results`: patterns, exceptions, sizes, and which parts of a message are searched.
 
 mod detectors;
+mod forms;
 mod prefilters;
 
 use proptest::prelude::*;

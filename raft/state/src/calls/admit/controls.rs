@@ -13,8 +13,8 @@ use crate::calls::quota::PendingCharges;
 use crate::command::ValueHash;
 use crate::command::{
     AdmissionControls, CallId, Cause, Decision, DeferredRule, Element, ExactCall, GrantId,
-    IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, RELEASE_1_1, RELEASE_1_2,
-    RuleOptions, ServerId,
+    IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, NotCaptured, RELEASE_1_1,
+    RELEASE_1_2, RuleOptions, ServerId,
 };
 use crate::effects::{CommandResult, DenialHint, Rejection};
 use crate::planted::{self, Bug};
@@ -159,7 +159,31 @@ impl State {
         if !parts.facts.is_empty() {
             self.apply_facts(parties.grant, parts, &mut all)?;
         }
+        if !parts.large_budgets.is_empty() {
+            self.deny_over_large_budget(tally, parts, &mut all)?;
+        }
         Ok(all)
+    }
+
+    /// Denies the calls that would run or wait for approval with a payload that cannot be stored.
+    fn deny_over_large_budget(
+        &self,
+        tally: &PendingCharges<'_>,
+        parts: &IntentParts,
+        all: &mut [EvaluatedElement],
+    ) -> Result<(), Rejection> {
+        let over = self.over_large_budget(parts, tally.t);
+        for (element, evaluated) in parts.asked.intent.elements.iter().zip(all) {
+            let needs_payload = match evaluated {
+                EvaluatedElement::Allow(..) => true,
+                EvaluatedElement::Deny(ruling) => ruling.request.is_some(),
+            };
+            if needs_payload && over.contains(&element.call) {
+                let cause = Cause::NotCaptured(NotCaptured::OverBudget);
+                *evaluated = EvaluatedElement::Deny(cause_ruling(&tally.stack, element, cause, 0)?);
+            }
+        }
+        Ok(())
     }
 
     /// Replaces a new approval request by a limit's denial, if no approval could let the call run.

@@ -30,6 +30,15 @@ pub(crate) const SERVER: &str = "018f3a1e-0000-7000-8000-000000000001";
 pub(crate) const START: u64 = 1_779_926_400_000_000;
 const RECORDS_PER_ENTRY: usize = 64;
 
+/// What an intent says about its arguments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum TestPayload {
+    #[default]
+    Stored,
+    Uncaptured,
+    TooLarge,
+}
+
 /// One intent. `reservations` and the decision are written as given, right or wrong.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TestCall<'a> {
@@ -39,7 +48,7 @@ pub(crate) struct TestCall<'a> {
     pub(crate) tool: &'a str,
     pub(crate) arguments: &'a str,
     pub(crate) is_denied: bool,
-    pub(crate) is_uncaptured: bool,
+    pub(crate) payload: TestPayload,
     pub(crate) reservations: &'a [Reservation<'a>],
     pub(crate) request: Option<&'a str>,
     pub(crate) resumes: Option<&'a str>,
@@ -285,7 +294,11 @@ impl SignedLog {
             resumes: call.resumes,
             sign_in: call.sign_in,
             request: call.request,
-            payload: (!call.is_uncaptured).then_some(stored),
+            payload: match call.payload {
+                TestPayload::Stored => Some(stored),
+                TestPayload::Uncaptured => None,
+                TestPayload::TooLarge => Some(RecordedPayload::Missing("too_large")),
+            },
             shadow: None,
             context: RecordedContext {
                 inputs: Some(RecordedInputs {
@@ -302,7 +315,7 @@ impl SignedLog {
         if self.is_erased {
             let line = json!({"index": index, "call": id, "path": "args", "missing": "erased"});
             writeln!(self.payloads, "{} {line}", call.grant).expect("the folder is writable");
-        } else if !call.is_uncaptured {
+        } else if call.payload == TestPayload::Stored {
             let opened = |text| json!({"opened": {"value": text, "opening": hex(&claims_opening)}});
             let exported = call.exported_claims.and_then(|text| text.parse::<Value>().ok());
             let line = json!({

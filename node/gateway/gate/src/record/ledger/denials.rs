@@ -64,7 +64,8 @@ impl Ledger {
             };
             denial.message = own.message.take().or(denial.message);
             call.note_record(denial.index, denial.frame);
-            if denial.is_over_budget {
+            let cause = DeniedBy::Policy(Cause::NotCaptured(NotCaptured::OverBudget));
+            if denial.is_over_budget || denial.by == cause {
                 self.uncaptured.add(NotCaptured::OverBudget, self.clock.wall());
             }
             refusals.push(match (denial.by, call.tool()) {

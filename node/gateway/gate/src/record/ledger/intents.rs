@@ -4,7 +4,7 @@ use smol_str::{SmolStr, ToSmolStr as _};
 
 use tollbook_state::command::{
     CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, RELEASE_1_1,
-    SENDERS, SenderEvidence,
+    RELEASE_2_0, SENDERS, SenderEvidence,
 };
 use tollbook_state::limits::PAYLOAD_BYTES;
 
@@ -42,6 +42,9 @@ pub(super) fn command(
         }
         if evidence.counts_if_denied && version >= LOCKS {
             fields.push(IntentField::DeniedBudget(call.id(), decided.denied_bytes_per_day));
+        }
+        if evidence.is_large && version >= RELEASE_2_0 {
+            fields.push(IntentField::LargeBudget(call.id(), decided.large_bytes_per_day));
         }
         if let Some(payload) = evidence.payload {
             missing.extend(why_missing(&payload));

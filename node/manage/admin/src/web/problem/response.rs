@@ -175,7 +175,7 @@ impl AdminApiError {
             Self::ApplyUnknown | Self::Unconfirmed(..) => {
                 ("TB-ADMIN-UNKNOWN", S::SERVICE_UNAVAILABLE)
             }
-            Self::ServerConfigShape | Self::NotReviewable { .. } => {
+            Self::ServerConfigShape | Self::SecretExposure(_) | Self::NotReviewable { .. } => {
                 ("TB-ADMIN-SERVER", S::BAD_REQUEST)
             }
             Self::RoleServers | Self::TokenHash | Self::NoRoleToken | Self::NoLoginToken => {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tollbook_audit::Head;
 use tollbook_state::command::{NotificationKind, StaffRole};
 use tollbook_state::{Destination, Micros, Server, State};
-use tollbook_upstream::routes::Route;
 
 use crate::cluster::status::NodeStatusProbe;
 use crate::config::{ArchiveSettings, Config};
@@ -99,22 +98,16 @@ impl Deployment<'_> {
 
     pub(super) fn tls(&self) -> ItemEvidence {
         let has_tls = self.config.tls.certificate.is_some() || self.has_https_url();
-        if !has_tls || self.config.http.plain_from_others {
+        let http = &self.config.http;
+        if !has_tls || http.plain_from_others || http.plain_admin_from_others {
             return ItemEvidence::Missing;
         }
         let exposes_token = |server: &&Server| {
-            let has_token = !server.upstream.headers().is_empty()
-                || !server.upstream.passed().is_empty()
-                || self.state.connector(&server.id).is_some();
-            let route = Route::new(&server.upstream).ok();
-            route.as_ref().and_then(Route::target).is_some_and(|target| {
-                (has_token || !target.references().is_empty())
-                    && !(target.is_tls() || target.is_loopback())
-            })
+            server.upstream.exposes_credentials(self.state.connector(&server.id).is_some())
         };
         self.state.servers().find(exposes_token).map_or(ItemEvidence::Configured(None), |server| {
             ItemEvidence::Broken(format!(
-                "server `{}` gets its headers over plain HTTP; give it an `https` URL",
+                "server `{}` gets its credentials over plain HTTP; give it an `https` URL",
                 server.name
             ))
         })

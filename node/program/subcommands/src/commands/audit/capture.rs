@@ -6,7 +6,7 @@ use clap::Args;
 use http::Method;
 
 use tollbook_api::{CaptureChange, CaptureStatus};
-use tollbook_base::units::{read_duration, read_size, write_duration, write_size};
+use tollbook_base::units::{read_duration, write_duration, write_size};
 
 use super::proof::failure;
 use crate::commands::{Exit, Failure, NodeArgs, Output, out};
@@ -22,7 +22,8 @@ pub(in crate::commands) struct CaptureArgs {
     /// What to store of each call; `all` is arguments and results
     #[arg(value_parser = ["none", "arguments", "all"])]
     level: Option<String>,
-    /// Largest payload to store, such as `256KiB`; at most 16MiB
+    /// Largest payload to store, up to 16MiB, or `default` for the limit on a request. A call with
+    /// larger arguments is denied
     #[arg(long, value_name = "SIZE", value_parser = size)]
     limit: Option<u64>,
     /// How long to retain payloads, such as `90d`; also applies to those already stored
@@ -36,7 +37,7 @@ pub(in crate::commands) struct CaptureArgs {
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
-    read_size(text).ok_or("expected a size such as `256KiB`")
+    CaptureChange::read_limit(text).ok_or("expected a size such as `8MiB`, or `default`")
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {
@@ -59,9 +60,10 @@ pub(super) fn run(args: CaptureArgs, output: Output) -> Result<Exit, Failure> {
     if change != CaptureChange::default() {
         status = client.send(Method::PUT, &ROUTE, &change)?;
     }
+    let origin = if status.is_default_limit { " (the limit on a request)" } else { "" };
     let rows = [
         ("capture", status.level.clone()),
-        ("size limit", write_size(status.limit_bytes)),
+        ("size limit", write_size(status.limit_bytes) + origin),
         ("retention", written(status.retention_seconds)),
     ];
     out::object(output, &status, &rows)?;

@@ -39,6 +39,9 @@ pub(super) struct DevServerArgs {
     #[arg(long = "header", value_name = "NAME: env:VAR|file:PATH", value_parser = header)]
     #[arg(requires = "url")]
     headers: Vec<HeaderReference>,
+    /// Send credentials to the HTTP server although it is on another machine and has no TLS
+    #[arg(long, requires = "url")]
+    plain_http: bool,
     /// Variable for the command: a secret from your environment, or a plain value; repeatable
     #[arg(long = "env", value_name = "NAME|NAME=VALUE", value_parser = own_variable)]
     #[arg(requires = "command")]
@@ -94,6 +97,7 @@ impl DevServerArgs {
                 name,
                 url: self.url,
                 headers: self.headers,
+                plain_http: self.plain_http.then_some(true),
                 ..Default::default()
             });
         }

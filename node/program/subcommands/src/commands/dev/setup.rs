@@ -49,12 +49,13 @@ fn existing<T>(found: Result<T, ClientError>) -> Result<Option<T>, ClientError> 
 
 impl DevSetup {
     /// Sets the server up, and then shows decisions until the node stops.
-    pub(super) fn run(self) -> Result<(), Failure> {
+    pub(super) fn run(mut self) -> Result<(), Failure> {
         let place = NodeLocation { dir: Some(self.dir.clone()), ..NodeLocation::default() };
         let client = place.client(|_| None)?;
         // The advice after a permission error comes from the result.
         let capture = CaptureChange { level: Some("all".to_owned()), ..CaptureChange::default() };
         client.send::<CaptureStatus>(Method::PUT, &["audit", "capture"], &capture)?;
+        self.server = super::keys::stored(&client, self.server.clone())?;
         let server = self.start_server(&client)?;
         self.apply_policy(&client)?;
         let now = LastStart {

@@ -50,6 +50,9 @@ pub(super) struct FactArgs {
     /// mysql and sqlite. Join several arguments with `+`, or give none to remove a role.
     #[arg(long, value_name = "TOOL=ROLE:ARGUMENT,…", value_parser = roles)]
     roles: Vec<(String, ToolRoles)>,
+    /// A tool whose signed links are delivered with their signatures; repeatable
+    #[arg(long, value_name = "TOOL", value_delimiter = ',')]
+    signed_links: Vec<String>,
     /// Leave out the facts of the server's applied policy
     #[arg(long, conflicts_with = "tools")]
     pub(super) forget_facts: bool,
@@ -83,7 +86,8 @@ impl FactArgs {
     /// The tools that flags name. A file of facts can serve several servers, and may name others.
     pub(super) fn flagged_tools(&self) -> Vec<String> {
         let of_costs = self.cost.iter().map(|(tool, _)| tool);
-        of_costs.chain(self.classes.iter().map(|(tool, _)| tool)).cloned().collect()
+        let of_classes = self.classes.iter().map(|(tool, _)| tool);
+        of_costs.chain(of_classes).chain(&self.signed_links).cloned().collect()
     }
 
     /// The facts as given. They are checked together with those that are kept.
@@ -101,6 +105,7 @@ impl FactArgs {
             classes: self.classes.into_iter().collect(),
             base_folder: self.base_folder,
             currency: self.currency,
+            signed_links: self.signed_links.into_iter().collect(),
             ..OperatorFacts::default()
         });
         for roles in self.roles {

@@ -20,6 +20,9 @@ pub(super) struct ServerOptionArgs {
     /// Stored credential with a client certificate and its key in PEM, for mutual TLS
     #[arg(long, value_name = "stored:NAME", conflicts_with = "stdio")]
     client_certificate: Option<String>,
+    /// Send credentials to this server although it is on another machine and has no TLS
+    #[arg(long, conflicts_with = "stdio")]
+    plain_http: bool,
 }
 
 /// What `--without` can remove.
@@ -32,6 +35,7 @@ pub(super) enum ServerListSetting {
     HomePerUser,
     Network,
     PassHeader,
+    PlainHttp,
     PrivateNetwork,
     Read,
     SignRequests,
@@ -47,7 +51,9 @@ impl ServerOptionArgs {
         let ca = read_ca(self.server_ca_file.as_deref())?;
         let is_signing_named =
             self.sign_requests || removed.contains(&ServerListSetting::SignRequests);
+        let is_plain_named = self.plain_http || removed.contains(&ServerListSetting::PlainHttp);
         Ok(ServerNew {
+            plain_http: is_plain_named.then_some(self.plain_http),
             ca: ca.or_else(|| emptied(ServerListSetting::Ca)),
             sign_requests: is_signing_named.then_some(self.sign_requests),
             client_certificate: self
@@ -65,6 +71,7 @@ pub(super) fn rows(server: &Server) -> impl Iterator<Item = (&'static str, Strin
         server.ca.as_ref().map(|_| ("ca", "private".to_owned())),
         server.sign_requests.then(|| ("requests", "signed".to_owned())),
         server.client_certificate.clone().map(|name| ("client certificate", name)),
+        server.plain_http.then(|| ("plain HTTP", "allowed".to_owned())),
     ];
     rows.into_iter().flatten()
 }

@@ -110,6 +110,7 @@ fn useless_redactions<'d>(
         let covers = |withhold: &Value<'d>| {
             sought(*withhold) == sought(redact)
                 && members(withhold.get("except")).is_subset(&members(redact.get("except")))
+                && withhold.get("keep_links_of").is_none()
         };
         if let Some(withhold) = rules(other, true).find(covers) {
             let line = findings.line_of(withhold);

@@ -11,11 +11,13 @@ use super::{given, pattern, policy, redact};
 
 /// Formats as their issuers write them. `A` is a letter or digit, `U` also `_` and `-`, `B` also
 /// `+` and `/`, `H` a hexadecimal digit, each in angle brackets with its count.
-const FIRST_FORMATS: &str = r"AKIA[A-Z2-7]{16} gh[pousr]_<A36> github_pat_<A22>_<A59> glpat-<U20>
+pub(super) const FIRST_FORMATS: &str = r"AKIA[A-Z2-7]{16} gh[pousr]_<A36>
+    github_pat_<A22>_<A59> glpat-<U20>
     glpat-<U40>\.01\.[a-z0-9]{9} xoxb-[0-9]{12}-[0-9]{13}-<A24> xoxe\.xoxp-1-<A160> sk_live_<A99>
     sk-proj-<U156> sk-ant-api03-<U93>AA sk-<H32> AIza<U35> tbg_<A12>_<A38>
     eyJ<U33>\.eyJ<U90>\.<U43>";
-const FURTHER_FORMATS: &str = r"ops_eyJ<B260>== AGE-SECRET-KEY-1[A-Z0-9]{58} pat<A14>\.<H64>
+pub(super) const FURTHER_FORMATS: &str = r"ops_eyJ<B260>==
+    AGE-SECRET-KEY-1[A-Z0-9]{58} pat<A14>\.<H64>
     LTAI<A20> ATATT3<U177>=[0-9A-F]{8} ABSK<B120>= xkeysib-<H64>-<A16> bkua_<H40> cio<A32>
     CCIPAT_<A22>_<H40> dapi<H32>-2 dop_v1_<H64> dckr_pat_<U27> dp\.st\.prd\.<A43> figd_<U40>
     dt0c01\.[A-Z2-7]{24}\.[A-Z2-7]{64} fc-<H32> fm2_<B200>= glrt-<U20> gldt-<U20> GOCSPX-<U28>
@@ -29,7 +31,31 @@ const FURTHER_FORMATS: &str = r"ops_eyJ<B260>== AGE-SECRET-KEY-1[A-Z0-9]{58} pat
     tvly-dev-<A32> SK<H32> xai-<A80> <A52>JQQJ99<A26> <H32>-us21 <A3>8Q~<U34> [0-9]{10}:AA<U33>
     <A14>\.atlasv1\.<A67> M<A25>\.G<U5>\.<U38> hooks\.slack\.com/services/T<A8>/B<A10>/<A24>";
 
-fn made_up(format: &str, runner: &mut TestRunner) -> String {
+/// The text before a secret, its format, and the text after it.
+pub(super) const NAMED_VALUES: [(&str, &str, &str); 20] = [
+    ("aws_secret_access_key = ", "<B40>", "\n"),
+    (r#"{\"SecretAccessKey\": \""#, "<B40>", r#"\"}"#),
+    ("postgres://app:", "<A8>[/#@!]<A8>", "@db.acme.example/shop"),
+    ("redis://:", "<A8>%40<A4>", "@cache:6379"),
+    ("https://", "<H40>", "@git.acme.example/a.git"),
+    ("Server=db;User Id=app;Password=", "<A6>!<A6>", ";Encrypt=true"),
+    ("AccountName=a;AccountKey=", "<B86>==", ";EndpointSuffix=b"),
+    ("PGPASSWORD=", "[a-z]{12}", " psql"),
+    ("DD_API_KEY: ", "<H32>", "\n"),
+    ("MISTRAL_KEY=", "<A32>", ""),
+    ("**API key:** `", "<A32>", "`"),
+    ("TOKEN: str = '", "<A32>", "'"),
+    ("- name: DB_PASSWORD\n  value: ", "<A12>7", "\n"),
+    ("<password>", "<A12>7", "</password>"),
+    ("&quot;client_secret&quot;:&quot;", "<U32>", "&quot;"),
+    ("Authorization: Basic ", "<B42>==", "\r\n"),
+    ("-H 'X: Bearer ", "<U40>", "'"),
+    ("tool --token ", "<H40>", " --quiet"),
+    ("curl -u ann:", "<A12>7", " https://a.example"),
+    ("?sv=2024&sig=", "<A20>%2B<A20>%3D", "&sp=r"),
+];
+
+pub(super) fn made_up(format: &str, runner: &mut TestRunner) -> String {
     let alnum = String::from_iter(('0'..='9').chain('a'..='z').chain('A'..='Z'));
     let mut pieces = format.split('<');
     let mut regex = pieces.next().unwrap().to_owned();
@@ -93,7 +119,7 @@ fn each_key_is_found_whole_next_to_any_encoding_of_a_separator() {
     ];
     for (detector, formats) in [
         (Detector::Secrets, FIRST_FORMATS),
-        (Detector::SecretsV2, FIRST_FORMATS),
+        (Detector::Secrets, FURTHER_FORMATS),
         (Detector::SecretsV2, FURTHER_FORMATS),
     ] {
         for format in formats.split_whitespace() {
@@ -104,7 +130,6 @@ fn each_key_is_found_whole_next_to_any_encoding_of_a_separator() {
             assert_finds(detector, "\"", &escaped.replace('+', r"\u002B"), "\"");
         }
     }
-    assert_finds_nothing(Detector::Secrets, &[&made_up("npm_<A36>", runner)]);
     assert_finds(Detector::Secrets, "id\x1b[1m", &made_up("AKIA[A-Z]{16}", runner), "");
     let coloured = made_up("ghp_\x1b\\[0m<A36>", runner);
     assert_finds(Detector::Secrets, "\x1b[31m", &coloured, "\n");
@@ -113,32 +138,11 @@ fn each_key_is_found_whole_next_to_any_encoding_of_a_separator() {
 #[test]
 fn a_value_is_found_by_the_name_of_a_secret_before_it() {
     let runner = &mut TestRunner::deterministic();
-    for (before, format, after) in [
-        ("aws_secret_access_key = ", "<B40>", "\n"),
-        (r#"{\"SecretAccessKey\": \""#, "<B40>", r#"\"}"#),
-        ("postgres://app:", "<A8>[/#@!]<A8>", "@db.acme.example/shop"),
-        ("redis://:", "<A8>%40<A4>", "@cache:6379"),
-        ("https://", "<H40>", "@git.acme.example/a.git"),
-        ("Server=db;User Id=app;Password=", "<A6>!<A6>", ";Encrypt=true"),
-        ("AccountName=a;AccountKey=", "<B86>==", ";EndpointSuffix=b"),
-        ("PGPASSWORD=", "[a-z]{12}", " psql"),
-        ("DD_API_KEY: ", "<H32>", "\n"),
-        ("MISTRAL_KEY=", "<A32>", ""),
-        ("**API key:** `", "<A32>", "`"),
-        ("TOKEN: str = '", "<A32>", "'"),
-        ("- name: DB_PASSWORD\n  value: ", "<A12>7", "\n"),
-        ("<password>", "<A12>7", "</password>"),
-        ("&quot;client_secret&quot;:&quot;", "<U32>", "&quot;"),
-        ("Authorization: Basic ", "<B42>==", "\r\n"),
-        ("-H 'X: Bearer ", "<U40>", "'"),
-        ("tool --token ", "<H40>", " --quiet"),
-        ("curl -u ann:", "<A12>7", " https://a.example"),
-        ("?sv=2024&sig=", "<A20>%2B<A20>%3D", "&sp=r"),
-    ] {
-        assert_finds(Detector::SecretsV2, before, &made_up(format, runner), after);
+    for (before, format, after) in NAMED_VALUES {
+        assert_finds(Detector::Secrets, before, &made_up(format, runner), after);
     }
     let row = made_up("AKIA[A-Z]{16},<B40>", runner);
-    assert_eq!(found(Detector::SecretsV2, &row), Vec::from_iter(row.split(',')));
+    assert_eq!(found(Detector::Secrets, &row), Vec::from_iter(row.split(',')));
 }
 
 #[test]
@@ -174,7 +178,7 @@ fn a_value_is_found_whole_whatever_its_letters_and_its_separator() {
         ("Cookie: session=", "<A32>", ""),
         ("Set-Cookie: a=1; PHPSESSID=", "<H32>", "; Path=/"),
     ] {
-        assert_finds(Detector::SecretsV2, before, &made_up(format, runner), after);
+        assert_finds(Detector::Secrets, before, &made_up(format, runner), after);
     }
 }
 
@@ -198,7 +202,7 @@ fn types_labels_and_paths_after_the_name_of_a_secret_are_left_alone() {
         r#"TOKEN = "^[a-z0-9]{32}$"; SSH_KEY="$HOME/.ssh/id_ed25519""#,
         "if not token:\n    raise_missing_token_v2\n",
     ];
-    assert_finds_nothing(Detector::SecretsV2, &code);
+    assert_finds_nothing(Detector::Secrets, &code);
 }
 
 #[test]
@@ -222,7 +226,7 @@ fn code_placeholders_and_ids_are_no_secrets() {
         "A = \"-----BEGIN PRIVATE KEY-----\"\nB = \"-----END PRIVATE KEY-----\"\n",
     ];
     assert_finds_nothing(Detector::Secrets, &code);
-    assert_finds_nothing(Detector::SecretsV2, &code);
+    assert_finds_nothing(Detector::Secrets, &code);
 }
 
 #[test]

@@ -51,6 +51,9 @@ pub(in crate::commands) struct Export {
     /// Folder to create
     #[arg(value_name = "OUT_DIR")]
     second: Option<PathBuf>,
+    /// Export the records of all time, although the report is only for `--since` and `--until`
+    #[arg(long, conflicts_with_all = ["grant", "user"])]
+    whole_log: bool,
     /// Add the calls' arguments and results, encrypted with age. Needs a recipient, and either a
     /// running node and the role `auditor`, or a backup or an archive and its key
     #[arg(long, requires = "readers")]
@@ -72,6 +75,9 @@ pub(in crate::commands) struct Export {
     /// PEM file of the CA that issued the certificate at --addr [env: `TOLLBOOK_CA_FILE`]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
+    /// Send the token to another machine without TLS [env: `TOLLBOOK_ALLOW_PLAIN_HTTP`]
+    #[arg(long)]
+    allow_plain_http: bool,
 }
 
 impl Export {
@@ -105,6 +111,7 @@ impl Export {
             addr: self.addr.clone(),
             token_file: self.token_file.clone().or(of_variable),
             ca_file: self.ca_file.clone(),
+            allow_plain_http: self.allow_plain_http,
             team: None,
         };
         node.client()
@@ -155,6 +162,13 @@ impl ExportSource {
 
 pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let (wanted, options) = args.of.read()?;
+    let has_period = wanted.from.is_some() || wanted.until.is_some();
+    if has_period && !wanted.is_filtered() && !args.whole_log {
+        let text = "this export would also hold the records outside the period, because a log \
+                    is verified as a whole; pass `--whole-log` to hand them over, or limit the \
+                    export with `--grant` or `--user`";
+        return Err(CommandFailure::usage(text).into());
+    }
     if args.key.is_given() && (!args.payloads || args.second.is_none()) {
         let text =
             "--seal-key and --recovery-key need --payloads, and a backup or an archive as DIR";

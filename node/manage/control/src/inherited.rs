@@ -1,0 +1,97 @@
+//! Lists what stored objects still have from the defaults of an earlier release. `doctor`,
+//! `status`, `plan`, `export` and the objects' own pages all show this list.
+
+use tollbook_api::Diagnosis;
+use tollbook_state::command::{RELEASE_2_0, ReachOrigin, Upstream};
+use tollbook_state::{GATEWAY_ACTOR, Server, State};
+
+use crate::literal_keys;
+
+/// The name of the check. Its findings are warnings in `status`, and errors in `doctor`.
+pub(crate) const CHECK: &str = "upgrade";
+
+/// Something that an object may do only because it did before the upgrade.
+#[derive(Debug)]
+pub struct InheritedReach {
+    /// The object, as in ``server `shop` ``.
+    object: String,
+    /// Its place in configuration files.
+    path: String,
+    /// The rest of a sentence that begins with the object.
+    effect: &'static str,
+    /// How to do without it.
+    narrowing: &'static str,
+    /// The command that states it.
+    command: String,
+    /// The line that states it in configuration files.
+    line: &'static str,
+}
+
+impl InheritedReach {
+    /// For an operator who uses commands.
+    #[must_use]
+    pub fn finding(&self) -> String {
+        let Self { object, effect, narrowing, command, .. } = self;
+        format!(
+            "{object} {effect}, as before the upgrade; {narrowing}, or confirm it with `{command}`"
+        )
+    }
+
+    /// For an operator who uses configuration files.
+    #[must_use]
+    pub fn file_warning(&self) -> String {
+        let Self { object, path, effect, narrowing, line, .. } = self;
+        format!(
+            "{object} {effect}, as before the upgrade; {narrowing}, or add `{line}` under `{path}`"
+        )
+    }
+}
+
+/// What a server with this name and definition has inherited.
+#[must_use]
+pub fn of_server(name: &str, upstream: &Upstream) -> Vec<InheritedReach> {
+    let mut all = Vec::new();
+    if upstream.plain_http() == Some(ReachOrigin::Inherited) {
+        all.push(InheritedReach {
+            object: format!("server `{name}`"),
+            path: format!("servers.{name}"),
+            effect: "gets its credentials over plain HTTP",
+            narrowing: "give it an `https` URL",
+            command: format!("tollbook server set {name} --plain-http"),
+            line: "plain_http: true",
+        });
+    }
+    all
+}
+
+pub(crate) fn check(state: &State) -> Vec<Diagnosis> {
+    if state.version() < RELEASE_2_0 {
+        return Vec::new();
+    }
+    let reach = state.servers().flat_map(|server| of_server(&server.name, &server.upstream));
+    let mut messages = Vec::from_iter(reach.map(|reach| reach.finding()));
+    messages.extend(state.servers().flat_map(unmoved_keys));
+    // The gateway stores no other credentials under a name that servers can use.
+    let moved = state.credentials().filter(|it| it.actor == GATEWAY_ACTOR && !it.is_internal());
+    messages.extend(moved.map(|credential| {
+        format!(
+            "credential `{0}` was plain text in a server's definition, so readers, earlier \
+             backups and the nodes' older files have it; issue a new key, and store it with \
+             `tollbook credential set {0}`",
+            credential.name
+        )
+    }));
+    messages.into_iter().map(|message| Diagnosis::warning(CHECK, message)).collect()
+}
+
+fn unmoved_keys(server: &Server) -> impl Iterator<Item = String> {
+    let (_, fields) = literal_keys::hidden(&server.upstream);
+    fields.into_iter().map(|field| {
+        format!(
+            "`{}` of server `{}` still has a key as plain text; unseal the nodes, or {}",
+            field.path().join("."),
+            server.name,
+            field.advice()
+        )
+    })
+}
