@@ -43,6 +43,7 @@ def texts(shape: dict[str, Any], size: int) -> list[str]:
 
     count = shape["pieces"] * (size // SMALL_BYTES)
     head, tail = shape["start"] + shape["open"] * shape["depth"], shape["close"] * shape["depth"]
+    tail = shape.get("last", "") + tail
     room = size // count - encoded(head + tail) - 3
     if shape.get("counts"):
         units = "".join(f"{number:b}" for number in range(room))[:room].translate(str.maketrans("01", "ab"))

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use tollbook_bench::measure::thread_ns;
 use tollbook_policy::json::{ProfileLimits, parse};
@@ -28,14 +28,16 @@ const INLINE_LIMIT: Duration = Duration::from_millis(2);
 const ROUNDS: usize = 600;
 const BAR_CHARS: u32 = 30;
 
-/// A text of `start`, `open` repeated `depth` times, `unit` as often as fits, and `close` repeated
-/// `depth` times. An input has `pieces` such texts in every 16 KB.
+/// A text of `start`, `open` repeated `depth` times, `unit` as often as fits, `last`, and `close`
+/// repeated `depth` times. An input has `pieces` such texts in every 16 KB.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct InputShape {
     start: String,
     open: String,
     depth: usize,
     unit: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    last: String,
     close: String,
     pieces: usize,
     /// In place of `unit`, the text counts in binary with `a` and `b`. That never repeats, so a
@@ -51,7 +53,7 @@ impl InputShape {
 
     fn texts(&self, bytes: usize, count: usize) -> Vec<String> {
         let head = format!("{}{}", self.start, self.open.repeat(self.depth));
-        let tail = self.close.repeat(self.depth);
+        let tail = format!("{}{}", self.last, self.close.repeat(self.depth));
         let encoded = |text: &str| json!(text).to_string().len() - 2;
         let room = (bytes / count).saturating_sub(encoded(&head) + encoded(&tail) + 3);
         if room == 0 {
@@ -131,11 +133,11 @@ impl MeasuredRules {
             (0..runs).map(time).min().unwrap_or_default() / bytes as u64
         };
         if tool.starts_with("find_") {
-            let result = result_of(texts);
+            let result = result_of(tool, texts);
             let inspection = self.policy.inspection(Some(tool));
             return least(&|| drop(black_box(inspection.examine(result.as_bytes()))));
         }
-        let Ok(arguments) = parse(json!({"v": texts}).to_string(), &ProfileLimits::CALL) else {
+        let Ok(arguments) = parse(data_of(tool, texts).to_string(), &ProfileLimits::CALL) else {
             return 0;
         };
         let (arguments, pin) = (Some(arguments.root()), Pin::Free(Some(&self.schema)));
@@ -158,7 +160,7 @@ impl MeasuredRules {
         let mut longest = 0;
         for (shape, bytes) in shapes.flat_map(|shape| INLINE_SIZES.map(|bytes| (shape, bytes))) {
             for count in [1, shape.pieces] {
-                let result = result_of(&shape.texts(bytes, count));
+                let result = result_of(tool, &shape.texts(bytes, count));
                 reader.read(result.as_bytes());
                 let time = |_| {
                     let start = thread_ns();
@@ -197,8 +199,17 @@ impl MeasuredRules {
     }
 }
 
-fn result_of(texts: &[String]) -> String {
-    json!({"id": 1, "result": {"structuredContent": {"v": texts}}}).to_string()
+/// The tools for the walk over fields get the texts that are JSON as data, and not as strings.
+fn data_of(tool: &str, texts: &[String]) -> Value {
+    let value = |text: &String| match text.parse() {
+        Ok(data) if tool.ends_with("_fields") => data,
+        Ok(_) | Err(_) => Value::from(text.as_str()),
+    };
+    json!({"v": Vec::from_iter(texts.iter().map(value))})
+}
+
+fn result_of(tool: &str, texts: &[String]) -> String {
+    json!({"id": 1, "result": {"structuredContent": data_of(tool, texts)}}).to_string()
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Box<dyn Error>> {
