@@ -22,9 +22,9 @@ BUILD = $(if $(filter test,$(PROFILE)),.ci/rocksdb && $(CARGO),$(OPTIMISED)) bui
 programs = $(BUILD) --workspace $(addprefix --bin ,$1)
 # The end-to-end tests start this binary in place of the debug build.
 END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
-# The releases that users may still run: 0.1.0, 0.7.0, 1.0.0 and 1.1.0. Never remove one to make an
-# upgrade pass.
-UPGRADE_FROM ?= 280aea7 8f446683 2846b456 0738102a
+# The releases that users may still run: 0.1.0, 0.7.0, 1.0.0, 1.1.0 and 1.2.0. Never remove one to
+# make an upgrade pass.
+UPGRADE_FROM ?= 280aea7 8f446683 2846b456 0738102a 94e334a5
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories scale idle-streams sizing age histories restores recovery
+	connections advisories scale idle-streams sizing age histories restores recovery former-defaults
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -374,6 +374,10 @@ crashes: toolchain #suite A real node killed at every kind of write it makes, KI
 	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
 
 # The earlier releases are built first, because each build overwrites `tollbook` in the target folder.
+former-defaults: setup #suite Objects of 1.2.0 that depend on its defaults, upgraded and restored
+	previous=$$($(PREVIOUS) 94e334a5) && $(call programs,tollbook) && \
+		python3 -B tests/upgrade/former_defaults.py "$$previous" $(PROGRAMS)/tollbook
+
 upgrade: setup #suite Three nodes of each release in UPGRADE_FROM, upgraded one by one under load
 	for commit in $(UPGRADE_FROM); do $(PREVIOUS) $$commit || exit; done
 	$(call programs,tollbook loadtest)
@@ -388,7 +392,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade former-defaults interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
