@@ -14,11 +14,13 @@ use crate::detect::{Detector, DetectorSet};
 use crate::json::{Json, Value};
 use crate::model::{Condition, Find, Predicate, ResultRule};
 use crate::parsed::ParsedLanguage;
+use crate::scan;
 
 const SIMPLE: u64 = 20;
 const PLACE: u64 = 150;
 const DETECTOR: u64 = 300;
-const REDACTED_SECRETS: u64 = 1_000;
+/// Each element of a list is searched together with the list's name.
+const SECRETS: u64 = 1_200;
 const SCHEMA: u64 = 300;
 /// A pattern without a full DFA, or one in `results`.
 const SLOW_PATTERN: u64 = 10_000;
@@ -26,6 +28,8 @@ const SQL: u64 = 5_000;
 const SHELL: u64 = 5_000;
 /// Running one detector's prefilter.
 const PREFILTER: u64 = 18;
+/// What a prefilter adds for each `%` and `&`, which it decodes for every reading of a text.
+const ESCAPE: u64 = 40;
 /// What matching and redacting add for all of a message, if it has any candidate.
 const REWRITE: u64 = 20;
 /// For each value or key, and not for each byte: selecting it, or starting one search.
@@ -86,7 +90,8 @@ pub(crate) fn of_scanned_call<'p>(
     let bytes = arguments.span().len();
     let detectors = Vec::from_iter(conditions.filter_map(|it| detector_of(&it.test)));
     let all = detectors.len() * bytes;
-    let least = worst.saturating_sub(nanos(DETECTOR, all)) + nanos(2 * PREFILTER + REWRITE, all);
+    let searches = nanos(detectors.iter().copied().map(of_detector).sum(), bytes);
+    let least = worst.saturating_sub(searches) + nanos(2 * PREFILTER + REWRITE, all);
     if least > limit {
         return worst.into();
     }
@@ -102,7 +107,7 @@ pub(crate) fn of_scanned_call<'p>(
         });
         match candidates {
             0 => estimate.ruled_out.add(detector),
-            candidate_bytes => estimate.cost += nanos(DETECTOR, uses * candidate_bytes),
+            bytes => estimate.cost += nanos(of_detector(detector), uses * bytes),
         }
     }
     estimate
@@ -114,7 +119,11 @@ pub(crate) fn of_prefilters<'p>(
     json: &Json,
 ) -> Duration {
     let searches = rules.filter(|rule| of_search(&rule.find) > 0).count();
-    nanos(PREFILTER, searches * json.text().len()) + nanos(NODE, (1 + searches) * json.node_count())
+    let text = json.text().as_bytes();
+    let escapes = scan::places(text, |block| scan::equal(block, b'%') | scan::equal(block, b'&'));
+    nanos(PREFILTER, searches * text.len())
+        + nanos(ESCAPE, searches * escapes.count())
+        + nanos(NODE, (1 + searches) * json.node_count())
 }
 
 /// The time that these rules take beyond their prefilters. Each counts with the candidates of all,
@@ -157,7 +166,7 @@ fn of_test(test: &Predicate) -> u64 {
             ParsedLanguage::Shell(_) => SHELL,
             ParsedLanguage::Sql(_) => SQL,
         },
-        Predicate::Has(_) => DETECTOR,
+        Predicate::Has(test) => of_detector(test.detector),
         Predicate::NotKnown(_) | Predicate::PathIn(_) | Predicate::UrlIn(_) => PLACE,
         Predicate::Amount(_)
         | Predicate::Contains(_)
@@ -173,10 +182,14 @@ fn of_test(test: &Predicate) -> u64 {
     }
 }
 
+const fn of_detector(detector: Detector) -> u64 {
+    if matches!(detector, Detector::Secrets | Detector::SecretsV2) { SECRETS } else { DETECTOR }
+}
+
 const fn of_search(find: &Find) -> u64 {
     match find {
         Find::Regex(_) => SLOW_PATTERN,
-        Find::Secrets(_) => REDACTED_SECRETS,
+        Find::Secrets(_) => SECRETS,
         Find::Payment(_) | Find::Emails(_) | Find::Hidden | Find::Urls(_) => DETECTOR,
         Find::Check(_) | Find::Size(_) => 0,
     }

@@ -85,7 +85,8 @@ fn note_json_key(text: &[u8], separator: usize, hints: &mut SearchHints) {
     if ends_with("\"") {
         let opens_list = text.get(skip(text, separator + 1, b" \t\r\n")) == Some(&b'[');
         hints.has_secret_key = true;
-        hints.has_distant_name |= opens_list || ends_with("value\"");
+        hints.has_list |= opens_list;
+        hints.has_distant_name |= ends_with("value\"");
     } else if text.get(separator) == Some(&b'=') {
         // In a list of cookies, the header's name can be on an earlier line.
         hints.has_distant_name |= ends_with("sid") || ends_with("session");

@@ -101,7 +101,9 @@ fn in_embedded_json(text: &str, layers: usize, show: Show<'_>) {
 pub(super) struct SearchHints {
     /// A JSON key may be the name of a secret.
     pub(super) has_secret_key: bool,
-    /// Such a key is followed by a list, a key ends in `value`, or a session cookie is set.
+    /// Such a key is followed by a list.
+    pub(super) has_list: bool,
+    /// A key ends in `value`, or a session cookie is set.
     pub(super) has_distant_name: bool,
 }
 
@@ -109,7 +111,7 @@ impl SearchHints {
     /// Whether the JSON in a text may have a secret that only its structure shows. The rules for
     /// text cannot tell where a string ends if its escapes are escaped again.
     fn needs_walk(self, text: &str) -> bool {
-        self.has_distant_name || (self.has_secret_key && text.contains("\\\\"))
+        self.has_list || self.has_distant_name || (self.has_secret_key && text.contains("\\\\"))
     }
 }
 
@@ -165,6 +167,8 @@ pub(super) fn candidate_bytes(context: FieldContext<'_>, text: &str) -> usize {
     let decoded = decoded.text.as_bytes();
     let places = as_written + of_tokens(decoded) + private_keys::candidates(decoded);
     let walked = match hints.needs_walk(text) {
+        // Every element is searched with the name.
+        true if hints.has_list => text.len(),
         true => text.len() / WALKED_BYTES_PER_CANDIDATE_BYTE,
         false => 0,
     };
