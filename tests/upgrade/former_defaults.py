@@ -82,7 +82,7 @@ def fill(stack: ExitStack, node: Node, work: Path) -> dict[str, str]:
     remote = url.replace("127.0.0.1", "127.1")
     script = work / "server.py"
     script.write_text(STDIO_SERVER % sha256(KEY.encode()).hexdigest())
-    command = [sys.executable, "-B", script, sys.path[0], "--token", KEY]
+    command = [sys.executable, "-B", str(script), sys.path[0], "--token", KEY]
     node.command_env = {"KEY": KEY}
     node.run("credential", "set", "stored", "--from", "env:KEY")
     node.run("team", "add", "shop")
@@ -135,7 +135,7 @@ def finish(node: Node, work: Path, tokens: dict[str, str]) -> None:
 def recheck(node: Node, work: Path) -> None:
     """The password that 1.2.0 has let pass is no violation."""
     token = secret_file(work / "auditor.token", node.json("role", "add", "ida", "--role", "auditor")["token"])
-    payloads = ["--token-file", token, "--payloads", "--recipient", AGE_RECIPIENT]
+    payloads = ["--token-file", str(token), "--payloads", "--recipient", AGE_RECIPIENT]
     run(node.binary, "audit", "export", work / "evidence", "--addr", f"http://{node.admin}", *payloads)
     run(node.binary, "audit", "recheck", work / "evidence", "--identity", secret_file(work / "age.key", AGE_IDENTITY))
 
