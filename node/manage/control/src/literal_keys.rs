@@ -15,7 +15,7 @@ use tollbook_upstream::secret::Reference;
 pub const HIDDEN: &str = "<redacted>";
 /// Leaves room for a suffix in the name of a credential.
 const SERVER_NAME_BYTES_MAX: usize = 48;
-const PATH_KEY_BYTES_MIN: usize = 32;
+const UNNAMED_KEY_BYTES_MIN: usize = 32;
 /// The scheme, the nothing between its two slashes, and the host.
 const PIECES_BEFORE_PATH: usize = 3;
 
@@ -174,18 +174,30 @@ fn replace_each(text: &mut String, keys: &[Zeroizing<String>], store: StoreKey<'
     }
 }
 
-/// Whether a segment of a path is a key, although nothing names it. An ID is shorter or has one
-/// letter case, and a name is made of words, which have mostly small letters.
-fn is_generated_key(segment: &str) -> bool {
-    let small_letters = segment.bytes().filter(u8::is_ascii_lowercase).count();
-    let is_mixed = (1..segment.len() * 2 / 3).contains(&small_letters)
-        && segment.bytes().any(|byte| byte.is_ascii_uppercase());
-    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"_-=".contains(&byte);
-    let mut is_random = false;
-    if segment.len() >= PATH_KEY_BYTES_MIN && segment.bytes().all(is_base64) {
-        Detector::Secrets.each_in_field("api_key", segment, &mut |_| is_random = true);
+/// Whether a text is a key, although nothing names it. An ID is shorter or has one letter case, and
+/// a name is made of words, which have mostly small letters.
+fn is_unnamed_key(text: &str) -> bool {
+    let small_letters = text.bytes().filter(u8::is_ascii_lowercase).count();
+    text.len() >= UNNAMED_KEY_BYTES_MIN
+        && (1..text.len() * 2 / 3).contains(&small_letters)
+        && text.bytes().any(|byte| byte.is_ascii_uppercase())
+        && is_random(text)
+}
+
+fn is_random(text: &str) -> bool {
+    let mut has_match = false;
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-=".contains(&byte)) {
+        Detector::Secrets.each_in_field("api_key", text, &mut |_| has_match = true);
     }
-    is_random && is_mixed
+    has_match
+}
+
+/// Whether a word of a command is a key by its looks. A long flag says what its value is.
+fn is_key_argument(flag: &str, word: &str) -> bool {
+    match flag {
+        "-k" => is_random(word),
+        _ => !flag.starts_with("--") && !word.starts_with("--") && is_unnamed_key(word),
+    }
 }
 
 /// Takes a text of a definition, with the keys in it. A key comes before those that it contains.
@@ -196,7 +208,10 @@ fn for_each_text(upstream: &mut Upstream, visit: VisitText<'_>) {
         let mut found = literal_secrets(name, text.strip_prefix("text:").unwrap_or(text));
         if field == KeyField::Url {
             let path = text.split('?').next().unwrap_or_default().split('/');
-            found.extend(path.skip(PIECES_BEFORE_PATH).filter(|segment| is_generated_key(segment)));
+            found.extend(path.skip(PIECES_BEFORE_PATH).filter(|segment| is_unnamed_key(segment)));
+        }
+        if field == KeyField::Command && is_key_argument(name, text) {
+            found.push(text);
         }
         let mut keys = Vec::from_iter(found.into_iter().map(|key| Zeroizing::new(key.to_owned())));
         keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
@@ -220,7 +235,7 @@ fn for_each_text(upstream: &mut Upstream, visit: VisitText<'_>) {
             let mut flag = String::new();
             for word in command {
                 let name = std::mem::take(&mut flag);
-                if word.starts_with("--") && !word.contains('=') {
+                if word == "-k" || (word.starts_with("--") && !word.contains('=')) {
                     flag.clone_from(word);
                 } else {
                     // A flag is not the value of the preceding flag.
@@ -278,6 +293,9 @@ mod tests {
             ("env PGPASSWORD text:KEY!", "env.PGPASSWORD", "KEY!"),
             (r#"env ALL text:{"token":"KEY!"}"#, "env.ALL", r#"{"token":"KEY!"}"#),
             ("command s --token KEY!", "command", "KEY!"),
+            ("command s -k KEY!", "command", "KEY!"),
+            ("command s -t KEY!0zQ7vT3mW8xZ", "command", "KEY!0zQ7vT3mW8xZ"),
+            ("command s KEY!0zQ7vT3mW8xZ", "command", "KEY!0zQ7vT3mW8xZ"),
             ("command s --api-key=KEY!", "command", "KEY!"),
             ("command s postgres://app:KEY!@db/shop", "command", "KEY!"),
         ] {
@@ -313,6 +331,8 @@ mod tests {
             "env SSH_KEY text:/etc/ssh/deploy_key",
             "env TOKEN file:/run/token",
             "env DB_PASSWORD env:SHOP_DB_PASSWORD_2",
+            "command s -k https://h/mcp -k overlays -t 0192f0c1-2b3a-7cde-8f01-23456789abcd",
+            "command s --folder-id 1BxiMVs0XRA5nFMdKvBdBZjgmUUqptlb",
             "command npx -y @a/server@1.2 --key-file /etc/a.key",
             "command s --max-tokens 10000000 --no-token --port=80",
             "command docker run -e GITHUB_TOKEN ghcr.io/github/server",
