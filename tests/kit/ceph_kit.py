@@ -102,12 +102,13 @@ class Ceph:
         for bucket in (ARCHIVE, KEYS):
             self.mc("anonymous", "set-json", file, f"root/{bucket}")
 
-    def daemon(self, program: str, *words: Argument) -> Process:
+    def daemon(self, executable: str, *words: Argument) -> Process:
         # `-d` stays in the foreground, and logs to the standard error.
-        return Process(self.folder / f"{program}.log", program, "--conf", self.config, "-d", *words).start(self.stack)
+        log = self.folder / f"{executable}.log"
+        return Process(log, executable, "--conf", self.config, "-d", *words).start(self.stack)
 
-    def tool(self, program: str, *words: Argument) -> str:
-        return run(program, "--conf", self.config, *words, timeout=TIMEOUT_SECONDS)
+    def tool(self, executable: str, *words: Argument) -> str:
+        return run(executable, "--conf", self.config, *words, timeout=TIMEOUT_SECONDS)
 
     def mc(self, *words: Argument) -> str:
         return run("mc", *words, env=self.client_env)
