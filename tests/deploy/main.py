@@ -14,6 +14,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import containers
+import test_balancer
 import test_chart
 import test_files
 import test_image
@@ -30,6 +31,7 @@ SUITES: dict[str, Callable[[], Results]] = {
     "systemd": test_systemd.systemd,
     "rpm": test_rpm.under_systemd,
     "production": test_production.production,
+    "balancer": test_balancer.balancer,
     "tarball": test_files.tarball,
     "cargo-install": test_files.cargo_install,
     "image": test_image.image,

@@ -1,6 +1,6 @@
 """The production tutorial, word for word, on machines that systemd-nspawn boots.
 
-They share one bridge with the services of `production/services.mjs`. nginx, Prometheus and SSH are
+They share one bridge with the services of `production/services.mjs`. HAProxy, Prometheus and SSH are
 Debian's. The workstation has the programs in `production/`, which do what the tutorial leaves to a
 browser, a colleague or the identity provider.
 """
@@ -15,6 +15,7 @@ from pathlib import Path
 
 from harness import REPOSITORY, Results, attempt, released, run, succeeded, wait_until
 from test_systemd import Machine
+from traffic import POLICY, Client, NotForwardedError
 
 HELPERS = REPOSITORY / "tests/deploy/production"
 TUTORIAL = "docs/tutorials/production.md"
@@ -34,6 +35,11 @@ REFUND = (
     "as-user cora tollbook call create_refund charge_id=ch_105 amount=5"
     " --gateway https://sso.example.com --server payments --sign-in"
 )
+# Two checks at the interval of `haproxy.cfg`, and half a second for a busy machine.
+CHECKS_SECONDS = 2.5
+DATA_CALLS = 60
+# The tutorial's policy allows Cora 20 refunds a day.
+SSO_CALLS = 6
 
 
 def issue_certificate(path: Path, names: list[str]) -> None:
@@ -70,7 +76,7 @@ def create_template() -> None:
     shutil.copy("ca.crt", root / "usr/local/share/ca-certificates")
     setup = """
         update-ca-certificates
-        systemctl disable nginx prometheus
+        systemctl disable haproxy prometheus
         useradd --create-home --shell /bin/bash --password '*' anna
         echo 'anna ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/anna
         mkdir /home/anna/.ssh; cd /home/anna
@@ -170,6 +176,82 @@ def read_if_any(path: Path) -> str:
     return path.read_text() if path.exists() else ""
 
 
+def create_agent(node: Machine) -> Client:
+    """A grant without a daily limit, for calls to the data listener."""
+    node.tollbook("two-person", "never", "--break-glass", "The test needs a grant")
+    node.tollbook("policy", "apply", "unlimited", "/dev/stdin", stdin=POLICY)
+    token = node.tollbook("grant", "create", "agent", "--server", "payments=unlimited")
+    return Client("https://mcp.example.com/mcp/payments", token, "ca.crt")
+
+
+def refund(agent: Client, address: str = "10.20.0.10:443") -> bool:
+    """Whether the call succeeded. It is not retried."""
+    arguments = {"charge_id": "ch_105", "amount": 1}
+    try:
+        return "succeeded" in agent.post("tools/call", {"name": "create_refund", "arguments": arguments}, address)
+    except NotForwardedError:
+        return False
+
+
+def node_get(node: Machine, path: str) -> str:
+    """Asks the node's admin listener."""
+    authorization = '"Authorization: Bearer $(cat /var/lib/tollbook/admin.token)"'
+    return node.run(f"curl -sS -H {authorization} https://$(hostname).example.com:7301{path}")
+
+
+def allowed_calls(node: Machine) -> int:
+    counts = re.findall(r'^tollbook_decisions_total{.*decision="allow".*} (\d+)$', node_get(node, "/metrics"), re.M)
+    return sum(map(int, counts))
+
+
+def call_both_listeners(agent: Client, anna: list[str], node: Machine) -> list[int]:
+    """Every call must succeed. Returns how many the node served, on its data and its SSO listener."""
+    before = allowed_calls(node)
+    failed = sum(not refund(agent) for _ in range(DATA_CALLS))
+    assert failed == 0, f"{failed} of {DATA_CALLS} calls failed"
+    between = allowed_calls(node)
+    for index in range(SSO_CALLS):
+        # A command sends several requests. If their number is a multiple of the nodes', every call
+        # goes to the same node, so half of the commands get one request more.
+        if index >= SSO_CALLS // 2:
+            run(*anna, "curl -fsS https://sso.example.com/.well-known/oauth-authorization-server")
+        assert "succeeded" in succeeded(attempt(*anna, REFUND))
+    return [between - before, allowed_calls(node) - between]
+
+
+def check_full_disk(machines: dict[str, Machine], anna: list[str]) -> Results:
+    agent, node = create_agent(machines["a"]), machines["c"]
+    node.run("""
+        systemctl stop tollbook
+        cp --archive /var/lib/tollbook /srv/data
+        mount -t tmpfs -o size=1g tmpfs /var/lib/tollbook
+        cp --archive /srv/data/. /var/lib/tollbook
+        systemctl start tollbook
+    """)
+    wait_until("the node gets calls", lambda: refund(agent) and allowed_calls(node))
+
+    # The reserve is 5% of the disk. With no room at all, the node would stop at its next write.
+    node.run("cd /var/lib/tollbook; fallocate --length $(($(df -B1 --output=avail . | tail -1) - 2**25)) filler")
+    wait_until("the node reports its disk", lambda: "disk_full" in node_get(node, "/readyz"), 5)
+    time.sleep(CHECKS_SECONDS)
+    assert call_both_listeners(agent, anna, node) == [0, 0]
+    assert not refund(agent, "10.20.0.13:7300") and "disk_full" in node_get(node, "/readyz")
+    calls = f"{DATA_CALLS} data calls and {SSO_CALLS} SSO calls"
+    yield f"{CHECKS_SECONDS} s after a node reports a full disk, {calls} all succeed on the other nodes"
+
+    before = allowed_calls(node)
+    node.run("rm /var/lib/tollbook/filler")
+
+    def is_back() -> bool:
+        assert refund(agent)
+        return allowed_calls(node) > before
+
+    seconds = wait_until("the node gets calls again", is_back, 10)
+    data, sso = call_both_listeners(agent, anna, node)
+    assert data > 0 and sso > 0, (data, sso)
+    yield f"the node gets calls {seconds:.1f} s after it has room, and then serves {data} and {sso} of {calls}"
+
+
 def production() -> Results:
     machines = create_lab()
     anna = as_anna(machines["workstation"])
@@ -185,12 +267,14 @@ def production() -> Results:
         assert "test notification" in Path("slack.received").read_text()
         yield "the SIEM has the call, and Slack the test message"
 
+        yield from check_full_disk(machines, anna)
+
         machines["a"].run("systemctl stop tollbook")
         for _ in range(3):
             assert "succeeded" in succeeded(attempt(*anna, REFUND))
         yield "calls through the load balancer succeed while a node is stopped"
     finally:
         for name, machine in machines.items():
-            journal = machine.attempt("journalctl --no-pager --unit tollbook --unit tollbook-backup --unit nginx")
+            journal = machine.attempt("journalctl --no-pager --unit tollbook --unit tollbook-backup --unit haproxy")
             Path(f"journal-{name}.log").write_text(journal.stdout)
             machine.power_off()
