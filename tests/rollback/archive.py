@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -112,4 +113,6 @@ class Archive:
         # The manual says to repeat a verification that met a deletion of keys.
         if not poll(lambda: attempt(*command).returncode == 0, seconds=10, every=1):
             done = attempt(*command)
-            self.journal.report(Invariant.ARCHIVE, f"`archive verify` of {self.folder.name} {describe(done)}")
+            problems = re.findall(r"(?m)^problem +(.*)", done.stdout)
+            detail = f"finds {len(problems)} problems, such as: {problems[0]}" if problems else describe(done)
+            self.journal.report(Invariant.ARCHIVE, f"`archive verify` of {self.folder.name} {detail}")

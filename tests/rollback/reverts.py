@@ -87,7 +87,7 @@ def revert_all(cluster: Cluster, payer: User, variant: str) -> None:
     early = cluster.draw.sample(cluster.nodes, len(cluster.nodes))
     late = early.pop() if variant == ONE_LATE else None
     locks = start_after_loss(cluster, payer, early)
-    if not locks or not all(lock["source"] == "recovery" and re.match(r"records \d", lock["reason"]) for lock in locks):
+    if not locks or not all(map(names_lost_records, locks)):
         detail = f"expected a lock from `recovery` that names the lost records, and found {describe_locks(locks)}"
         cluster.journal.report(Invariant.LOSS_LOCKS, detail)
     for node in early:
@@ -98,6 +98,11 @@ def revert_all(cluster: Cluster, payer: User, variant: str) -> None:
         late.launch()
         cluster.wait_for_start([late])
     move_archive(cluster)
+
+
+def names_lost_records(lock: Any) -> bool:
+    is_recovery = lock["target"] == "all calls" and lock["source"] == "recovery"
+    return is_recovery and re.match(r"records \d", lock["reason"]) is not None
 
 
 def recover(cluster: Cluster, payer: User, variant: str) -> None:
@@ -112,7 +117,8 @@ def recover(cluster: Cluster, payer: User, variant: str) -> None:
     log_id = tomllib.loads(survivor.config.read_text())["cluster"]["origin"]
     survivor.run("recover", "--from-survivor", typed=f"{log_id}\n")
     locks = start_after_loss(cluster, payer, [survivor])
-    if len(locks) != 1:
+    # The lost grant is a missing change, which locks its user too.
+    if sum(lock["target"] == "all calls" for lock in locks) != 1:
         detail = f"expected one lock on all calls after `recover`, and found {describe_locks(locks)}"
         cluster.journal.report(Invariant.LOSS_LOCKS, detail)
     accept_loss(cluster, locks)
@@ -120,7 +126,7 @@ def recover(cluster: Cluster, payer: User, variant: str) -> None:
 
 
 def start_after_loss(cluster: Cluster, payer: User, nodes: Sequence[Member]) -> list[Any]:
-    """Tries to spend the budget again from the first moment on. Returns the locks on all calls."""
+    """Tries to spend the budget again from the first moment on. Returns the locks."""
     with cluster.bank.traffic(nodes, payer):
         for node in nodes:
             node.launch()
@@ -130,7 +136,7 @@ def start_after_loss(cluster: Cluster, payer: User, nodes: Sequence[Member]) -> 
     cluster.check_records()
     if any(RAN in ask_balance(node, cluster.observer) for node in nodes):
         cluster.journal.report(Invariant.LOSS_LOCKS, "calls run, although the archive has records that the log lacks")
-    return [lock for lock in nodes[0].json("lock", "list") if lock["target"] == "all calls"]
+    return list(nodes[0].json("lock", "list"))
 
 
 def accept_loss(cluster: Cluster, locks: list[Any]) -> None:
