@@ -1,5 +1,7 @@
 //! The options for opening `RocksDB`.
 
+use std::time::Duration;
+
 use rocksdb::{DBCompressionType, DBRecoveryMode, Env, Options, WriteOptions};
 
 use crate::error::EngineError;
@@ -9,6 +11,11 @@ use super::store;
 
 /// A threshold that is never reached.
 const NEVER: i32 = i32::MAX;
+
+/// A deleted row, such as an erased key, stays on disk until its deletion is compacted into the
+/// file that has it. `RocksDB` compacts every older file, at most a fifth of this time late. With
+/// the hourly flush, that is within a day.
+const COMPACTED_AFTER: Duration = Duration::from_hours(12);
 
 pub(super) fn database() -> Result<Options, EngineError> {
     // With `fallocate`, each start and flush immediately reserves disk space for a full memtable.
@@ -49,6 +56,10 @@ pub(super) fn family() -> Options {
     options.set_level_zero_stop_writes_trigger(NEVER);
     options.set_soft_pending_compaction_bytes_limit(0);
     options.set_hard_pending_compaction_bytes_limit(0);
+    options.set_ttl(COMPACTED_AFTER.as_secs());
+    // `ttl` skips the last level that has files. So a row and its deletion must not both stay in
+    // the first.
+    options.set_level_zero_file_num_compaction_trigger(2);
     options.set_compression_type(DBCompressionType::Lz4);
     options
 }

@@ -376,3 +376,43 @@ fn damage_before_a_sync_is_refused_and_left_as_it_is() {
     let refused = cut.start(&bytes).unwrap_err();
     assert!(matches!(refused, EngineError::LogDamaged { .. }));
 }
+
+fn has_in_files(folder: &Path, kind: &str, part: &[u8]) -> bool {
+    let files = fs::read_dir(folder).unwrap().flatten().map(|file| file.path());
+    let files = files.filter(|file| file.to_string_lossy().contains(kind));
+    files.flat_map(fs::read).any(|bytes| bytes.windows(part.len()).any(|it| it == part))
+}
+
+#[test]
+fn a_deleted_row_leaves_the_disk_from_the_first_level_and_from_the_last() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(has_in_files(open(&directory).db.path(), "OPTIONS", b"ttl=43200"));
+    let secret = b"a key: 0f3b9c71d2e845a6";
+    for is_in_last_level in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut family = options::family();
+        family.set_ttl(1);
+        let db = DB::open_cf_with_opts(&options::database().unwrap(), &folder, [(STATE, family)]);
+        let db = db.unwrap();
+        let family = db.cf_handle(STATE).unwrap();
+        // Every flush of the state has the index of the last applied entry.
+        let flush = || {
+            db.put_cf(&family, b"applied", b"").unwrap();
+            db.flush_cf(&family).unwrap();
+        };
+        db.put_cf(&family, b"key", secret).unwrap();
+        flush();
+        if is_in_last_level {
+            db.compact_range_cf(&family, None::<&[u8]>, None::<&[u8]>);
+        }
+        let is_on_disk = || has_in_files(folder.path(), ".sst", secret);
+        assert!(is_on_disk());
+        db.delete_cf(&family, b"key").unwrap();
+        flush();
+        let is_gone = (0..300).any(|_| {
+            thread::sleep(Duration::from_millis(100));
+            !is_on_disk()
+        });
+        assert!(is_gone, "in the last level: {is_in_last_level}");
+    }
+}
