@@ -33,7 +33,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
 	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
-	connections advisories scale idle-streams sizing age histories restores recovery former-defaults
+	connections advisories scale idle-streams sizing age histories restores recovery former-defaults rollback
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
 # and `#bench` in `make bench NAME=list`.
@@ -325,7 +325,7 @@ connections: toolchain #suite Real gunicorn, uvicorn, Node and nginx must lose n
 	$(call programs,tollbook)
 	bash tests/connections/run
 
-custody: toolchain #suite The archive in MinIO under faults, keys in SoftHSM and Vault, or the parts in ONLY
+custody: toolchain #suite The archive in MinIO and Ceph, keys in SoftHSM and Vault, or the parts in ONLY
 	$(call programs,tollbook tollbook-verify loadtest)
 	bash tests/custody/run $(ONLY)
 
@@ -369,6 +369,10 @@ chaos: cluster-faults #suite Three real nodes under the faults of SEED (1), for 
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test admin ::chaos -- --nocapture --test-threads 1
 	TOLLBOOK_CHAOS=1 $(END_TO_END) --test gateway aggregate:: -- --nocapture
 
+rollback: toolchain #suite Real nodes are reverted, and their operations interrupted, under ROLLBACK_SEEDS (20)
+	$(call programs,tollbook)
+	PYTHONPATH=tests/kit python3 -B tests/rollback/run.py $(PROGRAMS) --seeds $(or $(ROLLBACK_SEEDS),20)
+
 crashes: toolchain #suite A real node killed at every kind of write it makes, KILLS (50) times; needs root
 	$(call programs,tollbook tollbook-verify)
 	python3 tests/crashes/run.py $(PROGRAMS) --kills $(or $(KILLS),50)
@@ -392,7 +396,7 @@ speed: toolchain #bench Three nodes' times under load, compared with etcd: half 
 
 nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
 nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade former-defaults interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade former-defaults interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos rollback slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 

@@ -164,7 +164,8 @@ def main(binaries: Path, work: Path) -> None:
         began = time.monotonic()
         run(*restore, "--recent", "--seal-key", work / "lost/keys/seal.key")
         node.serve(stack)
-        node.run("lock", "remove", node.json("lock", "list")[0]["id"])
+        for lock in node.json("lock", "list"):
+            node.run("lock", "remove", lock["id"])
         require(b"succeeded" in refund(node, grant, "ch_105"), "the restored node serves a call")
         seconds = time.monotonic() - began
         require(seconds < SERVING_WITHIN_SECONDS, f"from the restore's start to that call: {seconds:.0f} s")

@@ -39,6 +39,11 @@ def log_id(pod: Container) -> str:
     return str(json.loads(pod.tollbook("status", "--output", "json"))["origin"])
 
 
+def unlock(pod: Container) -> None:
+    for lock in json.loads(pod.tollbook("lock", "list", "--output", "json")):
+        pod.tollbook("lock", "remove", lock["id"])
+
+
 def recovery() -> Results:
     bundle, network, release = unpack(), Network(), Release()
     maintenance = release.upgraded("maintenance=true")
@@ -60,6 +65,7 @@ def recovery() -> Results:
     admit_one(pods[1], pods)
     admit_one(pods[1], pods)
     release.wait_until_ready(pods)
+    unlock(pods[1])
     for pod in pods:
         client.check_allowed_and_denied(f"{pod.address}:7300")
         assert log_id(pod) == origin
@@ -75,6 +81,7 @@ def recovery() -> Results:
     run("bash", "-o", "pipefail", "-c", restore)
     replace_pods(release, pods)
     release.wait_until_ready(pods)
+    unlock(pods[0])
     for pod in pods:
         client.check_allowed_and_denied(f"{pod.address}:7300")
         pod.tollbook("credential", "show", "api")

@@ -56,9 +56,11 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
         "Offline commands",
         &[
             ("daemon/src/offline/backup/objects.rs", 1),
+            ("daemon/src/offline/replay/restrictions.rs", 1),
             ("daemon/src/offline/replay/usage.rs", 1),
-            ("daemon/src/offline/restore.rs", 6),
+            ("daemon/src/offline/restore.rs", 4),
             ("daemon/src/offline/restore/credentials.rs", 3),
+            ("daemon/src/offline/restore/losses.rs", 2),
             ("daemon/src/offline/restore/objects.rs", 3),
             ("subcommands/src/commands/backup.rs", 1),
         ],

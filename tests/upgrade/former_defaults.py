@@ -161,7 +161,8 @@ def main(previous: str, binary: str, work: Path, stack: ExitStack) -> None:
     listeners = ["--listen", node.data, "--admin", node.admin, "--peer", node.peer]
     node.run("backup", "restore", work / "backup", "--grants", "keep", "--seal-key", seal_key, *listeners)
     node.configure(STDIO)
-    check(node.serve(stack), tokens)
+    node.serve(stack).run("lock", "remove", node.json("lock", "list")[0]["id"])
+    check(node, tokens)
     print("restored: the same")
 
 

@@ -1,4 +1,4 @@
-//! Reads and writes the write-once objects of one audit log.
+//! Reads the write-once objects of one audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub struct Archive {
     /// The log ID, as keys spell it.
     pub(crate) log: String,
     /// How long new objects are locked, except for payloads.
-    lock_period: Duration,
+    pub(crate) lock_period: Duration,
     /// A reader ignores the records from this one on, and their checkpoints.
     until: u64,
 }
@@ -249,13 +249,7 @@ impl Archive {
         ObjectFault::Missing.of(&file.part_key(&self.log, offset))
     }
 
-    /// Stores data that is derived from the log, unless the name exists.
-    pub fn put_index(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
-        let compressed = compression::compress(bytes)?;
-        self.create(&self.index_key(name), &compressed).map(drop)
-    }
-
-    /// Reads what [`Self::put_index`] has stored. No signature covers it.
+    /// Reads what [`crate::ArchiveWriter::put_index`] has stored. No signature covers it.
     pub fn index(&self, name: &str) -> Result<Option<Vec<u8>>, ArchiveError> {
         let key = self.index_key(name);
         let objects = originals(&*self.store, &key, &mut Vec::new())?;
@@ -271,13 +265,8 @@ impl Archive {
         Ok(edges.iter().filter_map(first).max().unwrap_or(0))
     }
 
-    fn index_key(&self, name: &str) -> String {
+    pub(crate) fn index_key(&self, name: &str) -> String {
         format!("{INDEX}/{}/{name}{COMPRESSED}", self.log)
-    }
-
-    /// Stores and locks an object. Returns false if its key exists.
-    pub(crate) fn create(&self, key: &str, bytes: &[u8]) -> Result<bool, ArchiveError> {
-        self.store.create(key, bytes, Some(self.lock_period))
     }
 }
 

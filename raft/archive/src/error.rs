@@ -26,11 +26,16 @@ pub enum ArchiveError {
     )]
     LocalPayload(u64),
     #[error(
-        "the archive's records before {0} differ from this node's; if `recover` has lost records, \
-         set `archive.url` and `archive.keys_url` to a new prefix, and otherwise run `tollbook \
-         archive verify`"
+        "the archive's records before {0} differ from this node's, and no checkpoint of this \
+         cluster covers the difference; run `tollbook archive verify`, and set `archive.url` and \
+         `archive.keys_url` to a new prefix"
     )]
     Diverged(u64),
+    #[error(
+        "the archive has records that this cluster has lost, so it is left as it is; keep it as \
+         evidence, and set both `archive.url` and `archive.keys_url` to a new prefix"
+    )]
+    HasLostRecords,
     /// A new leader's newest checkpoint can be older than the last leader's for a moment.
     #[error("the archive has {0} records, which is more than this node's newest checkpoint")]
     Ahead(u64),

@@ -7,20 +7,19 @@ use std::sync::Arc;
 use crate::error::{ArchiveError, ObjectFault, ObjectProblem};
 use crate::folder::FolderStore;
 use crate::layout::{self, COMPRESSED, KEYS, OBJECT_BYTES_MAX, PART_BYTES_MAX};
-use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
 use crate::points::ContentId;
 use crate::store::{ObjectStore, ObjectVersion};
 
 const COPY_ATTEMPTS: u32 = 10;
 
 pub(crate) const DAY: &str = "day-";
-const EXPIRED: &str = "expired-";
+pub(crate) const EXPIRED: &str = "expired-";
 /// Versions 1.0.0 and 1.1.0 stored their rows under these two names.
 pub(crate) const PRIVATE: &str = "private-";
 pub(crate) const SECRETS: &str = "secrets-";
 /// A leader of those versions deletes whatever else begins with [`SECRETS`]. So its erasures reach
 /// the shards during an upgrade.
-const SHARD: &str = "secrets-shard-";
+pub(crate) const SHARD: &str = "secrets-shard-";
 
 /// One audit log's objects in the erasable place, as of one listing.
 #[derive(Debug)]
@@ -67,57 +66,8 @@ impl KeyStore {
         self.shards().chain(self.contents(SECRETS)).any(|(id, _)| id.size > size)
     }
 
-    pub(crate) fn put_shard(&self, id: ContentId, object: &[u8]) -> Result<(), ArchiveError> {
-        self.store.create(&self.shard_key(id), object, None).map(drop)
-    }
-
-    /// Deletes all rows up to this size of the log, apart from these shards. Newer ones are a later
-    /// leader's.
-    pub(crate) fn delete_replaced(
-        &self,
-        size: u64,
-        shards: &BTreeSet<ContentId>,
-    ) -> Result<(), ArchiveError> {
-        let all = [SHARD, SECRETS, PRIVATE].into_iter().flat_map(|kind| self.contents(kind));
-        let replaced = all.filter(|(id, _)| id.size <= size && !shards.contains(id));
-        self.delete(&Vec::from_iter(replaced.map(|(_, object)| object)))
-    }
-
-    /// Marks the payloads of the records below `before` as expired.
-    pub fn mark_expired(&self, before: u64) -> Result<(), ArchiveError> {
-        if self.expired_before() >= before {
-            return Ok(());
-        }
-        let mark = format!("{EXPIRED}{before:020}");
-        self.create(&mark, b"")?;
-        self.delete_others(EXPIRED, |name| name == mark)
-    }
-
-    pub(crate) fn create(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
-        let key = format!("{}{name}", self.folder);
-        self.store.create(&key, bytes, None).map(drop)
-    }
-
-    pub(crate) fn delete_others(
-        &self,
-        kind: &str,
-        stays: impl Fn(&str) -> bool,
-    ) -> Result<(), ArchiveError> {
-        let objects = self.named(kind).map(|(_, object)| object);
-        self.delete(&Vec::from_iter(objects.filter(|object| !stays(object.name()))))
-    }
-
-    fn delete(&self, objects: &[&ObjectVersion]) -> Result<(), ArchiveError> {
-        for (object, deleted) in fetch_each(objects, FETCHED_AT_ONCE, |it| self.store.delete(it)) {
-            if !deleted? {
-                return Err(ArchiveError::Store(format!(
-                    "the bucket of `archive.keys_url` has locked `{}`, so erased keys remain; use \
-                     a bucket without Object Lock",
-                    object.key.escape_debug()
-                )));
-            }
-        }
-        Ok(())
+    pub(crate) fn key_of(&self, name: &str) -> String {
+        format!("{}{name}", self.folder)
     }
 
     /// Makes the folder's erasable objects the same as these. A running node replaces them, so the

@@ -3,6 +3,7 @@
 
 mod archive;
 mod cache;
+mod compare;
 mod compression;
 mod download;
 mod error;
@@ -11,23 +12,27 @@ mod keys;
 mod layout;
 mod parallel;
 mod points;
+mod position;
 mod ranges;
 mod required;
 mod store;
 mod unpack;
 mod upload;
+mod writer;
 
 pub use self::archive::{Archive, Part};
+pub use self::compare::{ArchiveComparison, ArchiveEnd, LostRecords};
 pub use self::download::download;
 pub use self::error::{ArchiveError, ObjectFault, ObjectProblem};
 pub use self::folder::FolderStore;
 pub use self::keys::KeyStore;
 pub use self::layout::{ArchivedFile, FileKind};
 pub use self::parallel::FETCHED_AT_ONCE;
-pub use self::points::POINT_ACTION;
+pub use self::points::{BEGIN_ACTION, POINT_ACTION};
 pub use self::ranges::RangeReader;
-pub use self::store::{ObjectContent, ObjectStore, ObjectVersion, StoreUse};
+pub use self::store::{ObjectContent, ObjectStore, ObjectVersion, Overwriting, StoreUse};
 pub use self::unpack::{ArchivedState, UnpackPurpose, Unpacked, is_archive, unpack, unpack_folder};
 pub use self::upload::{
     DayKeyChanges, DayKeyWriter, PointWriter, StateRows, UploadSource, Uploader,
 };
+pub use self::writer::{ArchiveWriter, KeyWriter};

@@ -20,6 +20,9 @@ use crate::store::{ObjectStore, ObjectVersion, originals};
 
 /// The `action` of the `access` record that has a point's hash.
 pub const POINT_ACTION: &str = "archive_point";
+/// The `action` of the `access` record before an archive's first point. Earlier points, if there
+/// are any, went to another place.
+pub const BEGIN_ACTION: &str = "archive_begin";
 
 /// Names the content of a point or a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

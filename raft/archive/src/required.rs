@@ -9,7 +9,7 @@ use tollbook_audit::ARCHIVE_ACTOR;
 use tollbook_audit::dir::Records;
 use tollbook_audit::read::RecordKind;
 
-use crate::points::{POINT_ACTION, PointId};
+use crate::points::{BEGIN_ACTION, POINT_ACTION, PointId};
 
 /// The `action` of the records in which versions 1.0.0 and 1.1.0 have the digest of a snapshot.
 const DIGEST_ACTION: &str = "archive_state";
@@ -82,6 +82,9 @@ impl RequiredObjects {
             if let Some(point) = PointId::of_query(&record.query) {
                 self.points.entry(point).or_insert(index);
             }
+        } else if kind == RecordKind::Access && record.action == BEGIN_ACTION {
+            self.points.clear();
+            self.states.clear();
         } else if kind == RecordKind::Access && record.action == DIGEST_ACTION {
             self.digests.insert(record.query, index);
         } else if kind == RecordKind::Access && record.action == STORED_ACTION {

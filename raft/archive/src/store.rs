@@ -3,12 +3,18 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::error::{ArchiveError, ObjectFault, ObjectProblem};
+use crate::error::{ArchiveError, ObjectFault, ObjectProblem, note_problem};
+use crate::layout::OBJECT_BYTES_MAX;
 
 /// A folder or a bucket. Keys are relative to it, with `/` between their parts.
 pub trait ObjectStore: fmt::Debug + Send + Sync {
     /// Fails if the store is not set up for this use.
     fn check(&self, purpose: StoreUse) -> Result<(), ArchiveError>;
+
+    /// Finds out what the store does with a second write of a key. Call it before `create`.
+    fn probe(&self) -> Result<Overwriting, ArchiveError> {
+        Ok(Overwriting::Refused)
+    }
 
     /// Stores an object durably, unless its key exists, and locks it for a period. Returns whether
     /// it was stored.
@@ -38,6 +44,14 @@ pub enum StoreUse {
     Erasable,
 }
 
+/// What a store does when it is asked to write a key only if that is free, and the key exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overwriting {
+    Refused,
+    /// It adds a version. `create` then looks first, but two writers at one moment can both write.
+    Accepted,
+}
+
 /// One version of an object, or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectVersion {
@@ -62,8 +76,8 @@ pub struct ObjectContent {
     pub lacks_lock: bool,
 }
 
-/// The first version of each object under a prefix. Nodes write each key once, so any later version
-/// or delete marker is somebody else's, and is added to `problems`.
+/// The first version of each object under a prefix. Nodes give a key only one content, so a delete
+/// marker, or a later version with other bytes, is somebody else's, and is added to `problems`.
 pub(crate) fn originals(
     store: &dyn ObjectStore,
     prefix: &str,
@@ -75,7 +89,7 @@ pub(crate) fn originals(
         let Some(original) = contents.next_back() else {
             continue;
         };
-        if contents.next().is_some() {
+        if any_differs(store, original, contents)? {
             problems.push(ObjectFault::Overwritten.of(&original.key));
         }
         if versions.iter().any(|it| it.is_delete_marker) {
@@ -84,4 +98,30 @@ pub(crate) fn originals(
         found.push(original.clone());
     }
     Ok(found)
+}
+
+/// Whether a later version has other bytes. A request that is repeated after a lost response adds a
+/// version with the same ones, if the store accepts that.
+fn any_differs<'v>(
+    store: &dyn ObjectStore,
+    original: &ObjectVersion,
+    later: impl Iterator<Item = &'v ObjectVersion>,
+) -> Result<bool, ArchiveError> {
+    let read = |version, bytes_max| {
+        let content = note_problem(store.read(version, bytes_max), &mut Vec::new())?;
+        Ok::<_, ArchiveError>(content.map(|content| content.bytes))
+    };
+    let mut later = later.peekable();
+    if later.peek().is_none() {
+        return Ok(false);
+    }
+    let Some(first) = read(original, OBJECT_BYTES_MAX)? else {
+        return Ok(true);
+    };
+    for version in later {
+        if read(version, first.len() as u64)?.as_ref() != Some(&first) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

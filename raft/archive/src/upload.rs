@@ -9,10 +9,9 @@ mod payloads;
 mod points;
 mod shards;
 
-use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use tollbook_audit::dir::{self, TreeEdge};
 use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
@@ -23,11 +22,13 @@ use tollbook_state::codec;
 pub use self::day_keys::{DayKeyChanges, DayKeyWriter, StateRows};
 use self::payloads::PayloadPosition;
 pub use self::points::PointWriter;
-use crate::archive::{Archive, FrameEnd};
+use crate::archive::FrameEnd;
 use crate::compression::compress_into;
-use crate::error::{ArchiveError, ObjectFault};
-use crate::layout::{ArchivedFile, FileKind, NOTE, PART_BYTES_MAX, edge_name};
-use crate::store::StoreUse;
+use crate::error::ArchiveError;
+use crate::layout::{ArchivedFile, NOTE, edge_name};
+use crate::position::{RecordPosition, read_into, segment_path};
+use crate::store::{Overwriting, StoreUse};
+use crate::writer::ArchiveWriter;
 
 /// A node's audit log, and what applies to it.
 pub struct UploadSource<'a> {
@@ -43,41 +44,6 @@ pub struct UploadSource<'a> {
 impl std::fmt::Debug for UploadSource<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "UploadSource({})", self.data.display())
-    }
-}
-
-/// Where the archived records end.
-#[derive(Clone, Copy, Debug)]
-struct RecordPosition {
-    segment: u64,
-    offset: u64,
-    end: FrameEnd,
-}
-
-impl RecordPosition {
-    const fn start_of(segment: u64, hash: Option<[u8; 32]>) -> Self {
-        Self { segment, offset: 0, end: FrameEnd { next: segment, hash } }
-    }
-
-    /// Fails unless the node's log, which has the records from `first` to `size`, continues these.
-    fn check_against(&self, log: &Path, size: u64, first: u64) -> Result<(), ArchiveError> {
-        if self.end.next > size {
-            return Err(ArchiveError::Ahead(self.end.next));
-        }
-        let Some(at) = self.offset.checked_sub(HASH_BYTES as u64) else {
-            return Ok(());
-        };
-        let (path, mut hash) = (self.path(log), [0; HASH_BYTES]);
-        let read = File::open(path).and_then(|mut file| {
-            file.seek(SeekFrom::Start(at))?;
-            file.read_exact(&mut hash)
-        });
-        let is_same = self.segment < first || (read.is_ok() && self.end.hash == Some(hash));
-        is_same.then_some(()).ok_or(ArchiveError::Diverged(self.end.next))
-    }
-
-    fn path(&self, log: &Path) -> PathBuf {
-        log.join(local::SEGMENTS).join(local::segment_name(self.segment))
     }
 }
 
@@ -98,8 +64,7 @@ impl std::fmt::Debug for PartBuffers {
 /// Continues an archive. After an error, open a new one.
 #[derive(Debug)]
 pub struct Uploader {
-    archive: Archive,
-    records: Option<RecordPosition>,
+    writer: ArchiveWriter,
     payloads: Option<PayloadPosition>,
     record_buffers: PartBuffers,
     payload_buffers: PartBuffers,
@@ -109,64 +74,43 @@ pub struct Uploader {
     trusted: Option<u64>,
     /// The last beginning of the node's log that this uploader has stored.
     beginning: u64,
-}
-
-impl Archive {
-    fn record_position(&self) -> Result<Option<RecordPosition>, ArchiveError> {
-        // A crash in a folder can leave the newest segment without a part.
-        for segment in self.files(FileKind::Segment)?.into_iter().rev() {
-            let Some(part) = self.parts(ArchivedFile::Segment(segment))?.pop() else {
-                continue;
-            };
-            let bytes = self.read_part(&part)?;
-            let end = FrameEnd::after(None, &bytes);
-            return Ok(Some(RecordPosition {
-                segment,
-                offset: part.offset.saturating_add(bytes.len() as u64),
-                end: end.ok_or_else(|| ObjectFault::Changed.of(&part.object.key))?,
-            }));
-        }
-        Ok(None)
-    }
-
-    /// The index after the last archived record.
-    pub fn size(&self) -> Result<u64, ArchiveError> {
-        Ok(self.record_position()?.map_or(0, |at| at.end.next))
-    }
+    /// `None` until the store is checked.
+    overwriting: Option<Overwriting>,
 }
 
 impl Uploader {
-    /// Checks that the store can lock objects, and finds where its records end.
-    pub fn open(archive: Archive) -> Result<Self, ArchiveError> {
-        archive.store.check(StoreUse::WriteOnce)?;
-        Ok(Self {
-            records: archive.record_position()?,
-            archive,
+    #[must_use]
+    pub fn new(writer: ArchiveWriter) -> Self {
+        Self {
+            writer,
             payloads: None,
             record_buffers: PartBuffers::default(),
             payload_buffers: PartBuffers::default(),
             checkpoint: 0,
             trusted: None,
             beginning: 0,
-        })
+            overwriting: None,
+        }
     }
 
     #[must_use]
-    pub const fn archive(&self) -> &Archive {
-        &self.archive
+    pub const fn writer(&self) -> &ArchiveWriter {
+        &self.writer
     }
 
-    /// The index after the last archived record.
-    #[must_use]
-    pub fn size(&self) -> u64 {
-        self.records.map_or(0, |at| at.end.next)
+    /// Checks that the store can lock objects, and finds out what it does with a second write. Call
+    /// it before the first upload.
+    pub fn check_store(&mut self) -> Result<Overwriting, ArchiveError> {
+        let store = &self.writer.archive().store;
+        let check = || store.check(StoreUse::WriteOnce).and_then(|()| store.probe());
+        Ok(*self.overwriting.insert(self.overwriting.map_or_else(check, Ok)?))
     }
 
     /// Stores the hashes that stand for the pruned records below `before`, so that an archive
     /// without those records verifies.
     pub fn put_beginning(&mut self, before: u64, edge: &TreeEdge) -> Result<(), ArchiveError> {
         if self.beginning < before {
-            (self.archive).put_index(&edge_name(before), &codec::encode(edge))?;
+            self.writer.put_index(&edge_name(before), &codec::encode(edge))?;
             self.beginning = before;
         }
         Ok(())
@@ -175,7 +119,7 @@ impl Uploader {
     /// Fills an empty archive with the signed records. It stores no checkpoint, which must follow
     /// a point.
     pub fn upload_backlog(&mut self, source: &UploadSource<'_>) -> Result<(), ArchiveError> {
-        if self.records.is_none()
+        if self.writer.records.is_none()
             && let Some((_, size)) = newest_checkpoint(&dir::log_dir(source.data))?
         {
             self.upload_parts(source, size)?;
@@ -190,13 +134,19 @@ impl Uploader {
         };
         let at = self.upload_parts(source, size)?;
         if self.checkpoint < size {
-            let folder = ArchivedFile::Segment(at.segment).folder(&self.archive.log);
-            self.archive.create(&format!("{folder}{size:020}{NOTE}"), &note)?;
+            let folder = ArchivedFile::Segment(at.segment).folder(&self.writer.archive().log);
+            let key = format!("{folder}{size:020}{NOTE}");
+            // Only the first can be one that an earlier leader has stored.
+            if self.checkpoint == 0 {
+                self.writer.create_missing(&key, &note)?;
+            } else {
+                self.writer.create(&key, &note)?;
+            }
             self.checkpoint = size;
             if self.trusted != Some(at.segment) {
                 let path = dir::default_trust_path(source.data);
                 let trust = fs::read(&path).map_err(ArchiveError::at(&path))?;
-                self.archive.create(&format!("{folder}{}", local::TRUST), &trust)?;
+                self.writer.create_missing(&format!("{folder}{}", local::TRUST), &trust)?;
                 self.trusted = Some(at.segment);
             }
         }
@@ -213,10 +163,12 @@ impl Uploader {
         let segments = dir::segments(&log).map_err(ArchiveError::at(&log))?;
         let first = segments.first().copied().unwrap_or(0);
         // Records that were pruned while there was no archive cannot be uploaded any more.
-        let continued = self.records.filter(|at| at.end.next >= first);
+        let continued = self.writer.records.filter(|at| at.end.next >= first);
         let mut at = continued.unwrap_or_else(|| RecordPosition::start_of(first, None));
-        at.check_against(&log, size, first)?;
-        if at.end.next >= size {
+        if at.end.next > size {
+            return Err(ArchiveError::Ahead(at.end.next));
+        }
+        if at.end.next == size {
             self.record_buffers = PartBuffers::default();
         }
         while at.end.next < size {
@@ -227,7 +179,7 @@ impl Uploader {
                 at = RecordPosition::start_of(at.end.next, at.end.hash);
             }
             at = self.upload_part(&log, at, size)?;
-            self.records = Some(at);
+            self.writer.records = Some(at);
         }
         Ok(at)
     }
@@ -238,15 +190,15 @@ impl Uploader {
         at: RecordPosition,
         size: u64,
     ) -> Result<RecordPosition, ArchiveError> {
-        let path = at.path(log);
+        let path = segment_path(log, at.segment);
         let PartBuffers { bytes, compressed } = &mut self.record_buffers;
         read_into(bytes, &path, at.offset).map_err(ArchiveError::at(&path))?;
         bytes.truncate(whole_frames(bytes, size));
         let end = FrameEnd::after(Some(at.end), bytes);
         let end = end.ok_or(ArchiveError::LocalRecord(at.end.next))?;
-        let key = ArchivedFile::Segment(at.segment).part_key(&self.archive.log, at.offset);
+        let key = ArchivedFile::Segment(at.segment).part_key(&self.writer.archive().log, at.offset);
         compress_into(bytes, compressed)?;
-        if !self.archive.create(&key, compressed)? {
+        if !self.writer.create(&key, compressed)? {
             return Err(ArchiveError::OtherWriter);
         }
         Ok(RecordPosition { segment: at.segment, offset: at.offset + bytes.len() as u64, end })
@@ -263,16 +215,6 @@ fn newest_checkpoint(log: &Path) -> Result<Option<(Vec<u8>, u64)>, ArchiveError>
     let size =
         checkpoint.map_err(|_| ArchiveError::Io(path, io::ErrorKind::InvalidData.into()))?.size;
     Ok(Some((note, size)))
-}
-
-/// Replaces `bytes` with at most one part of a file.
-fn read_into(bytes: &mut Vec<u8>, path: &Path, offset: u64) -> io::Result<()> {
-    let mut file = File::open(path)?;
-    let length = file.metadata()?.len().saturating_sub(offset).min(PART_BYTES_MAX);
-    bytes.clear();
-    bytes.reserve_exact(usize::try_from(length).unwrap_or(0));
-    file.seek(SeekFrom::Start(offset))?;
-    file.take(length).read_to_end(bytes).map(drop)
 }
 
 /// The length of the whole frames at the start of `bytes` that have only records below `size`.

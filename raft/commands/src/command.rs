@@ -28,6 +28,7 @@ mod pinning;
 mod policies;
 mod quota;
 mod reach;
+mod recovery;
 mod reviews;
 mod scim;
 mod senders;
@@ -98,6 +99,7 @@ pub use pinning::ToolState;
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use reach::{ReachOrigin, is_plain_remote};
+pub use recovery::{CaRotationStep, LogLoss, RecoveryCommand};
 pub use reviews::{ReviewDecision, ReviewSummary, ReviewedAccess};
 pub use scim::{
     ScimCommand, ScimGroup, ScimGroupChange, ScimId, ScimProfile, ScimRecord, ScimRefusal,
@@ -545,6 +547,14 @@ pub enum Command {
     /// Stores the keys that a server's definition has as text, and puts the definition that refers
     /// to them in its place. The server gets the same values as before.
     ServerKeysMove(Box<ServerPut>, Vec<CredentialPut>),
+    /// See [`RecoveryCommand`].
+    Recovery(Box<RecoveryCommand>),
+}
+
+impl From<RecoveryCommand> for Command {
+    fn from(command: RecoveryCommand) -> Self {
+        Self::Recovery(Box::new(command))
+    }
 }
 
 impl From<CheckCommand> for Command {
@@ -692,7 +702,7 @@ impl Command {
             | Self::Check(_)
             | Self::MarksRestore { .. } => RELEASE_1_1,
             Self::ProcessRestart { .. } => RELEASE_1_2,
-            Self::ServerKeysMove(..) => RELEASE_2_0,
+            Self::ServerKeysMove(..) | Self::Recovery(_) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -1,4 +1,8 @@
 //! Cluster membership changes, as carried out by the leader.
+//!
+//! A change of the voters has two entries. The first makes the configuration joint, so that it
+//! needs a majority of both the former and the new voters. Any leader that finds it writes the
+//! second, so a change that has begun ends even if its request does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,13 +11,14 @@ use std::time::Duration;
 use openraft::async_runtime::instant::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Precondition};
+use openraft::{ChangeMembers, Precondition, RaftMetrics};
 
+use tollbook_state::planted::{self, Bug};
 use tollbook_storage::Engine;
 
 use crate::peers::Peers;
 use crate::state_machine::ConsensusCore;
-use crate::types::{EntryPayload, NodeId, RaftMembership, TypeConfig};
+use crate::types::{EntryPayload, NodeId, Peer, RaftMembership, StoredMembership, TypeConfig};
 use crate::wire::{ChangeError, MemberChange};
 
 /// Commits a membership change and waits until it is applied locally. Fails unless this node is the
@@ -23,13 +28,25 @@ pub(crate) async fn apply<E: Engine>(
     peers: &Peers,
     change: MemberChange,
 ) -> Result<(), ChangeError> {
-    check(raft, &change)?;
-    if let MemberChange::AddLearner { node, .. } = change
-        && peers.is_removed(node)
-    {
-        return Err(ChangeError::Impossible {
-            reason: format!("node {node} was removed; ids are not given twice"),
-        });
+    if !raft.is_leader() {
+        let leader = raft.metrics().borrow_watched().current_leader;
+        return Err(ChangeError::NotLeader { leader });
+    }
+    // Only the result of an earlier attempt shows what is left to do.
+    let is_transfer = matches!(change, MemberChange::Transfer { .. });
+    if !is_transfer && !is_settled(&raft.metrics().borrow_watched()) {
+        return Err(ChangeError::Busy);
+    }
+    match change {
+        MemberChange::Remove { node } if peers.is_removed(node) => return Ok(()),
+        MemberChange::AddLearner { node, .. } if peers.is_removed(node) => {
+            let reason = format!("node {node} was removed; ids are not given twice");
+            return Err(ChangeError::Impossible { reason });
+        }
+        MemberChange::AddLearner { .. }
+        | MemberChange::Promote { .. }
+        | MemberChange::Remove { .. }
+        | MemberChange::Transfer { .. } => check(raft, &change)?,
     }
     let members = match change {
         MemberChange::AddLearner { node, peer } => {
@@ -41,18 +58,12 @@ pub(crate) async fn apply<E: Engine>(
             }
         }
         MemberChange::Promote { node } => {
-            enter_joint(raft, |voters| voters.insert(node)).await?;
-            ChangeMembers::AddVoterIds(BTreeSet::from([node]))
+            return change_voters(raft, |voters| voters.insert(node)).await;
         }
-        MemberChange::Remove { node } => {
-            let voter = raft.voter_ids().any(|voter| voter == node);
-            if voter {
-                enter_joint(raft, |voters| voters.remove(&node)).await?;
-                let ids = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-                commit(raft.change_membership(ids, true)).await?;
-            }
-            ChangeMembers::RemoveNodes(BTreeSet::from([node]))
+        MemberChange::Remove { node } if raft.voter_ids().any(|voter| voter == node) => {
+            return change_voters(raft, |voters| voters.remove(&node)).await;
         }
+        MemberChange::Remove { node } => ChangeMembers::RemoveNodes(BTreeSet::from([node])),
         // openraft would reject proposals until the transfer times out, and then hold an election.
         MemberChange::Transfer { node } if raft.metrics().borrow_watched().id == node => {
             return Ok(());
@@ -65,10 +76,41 @@ pub(crate) async fn apply<E: Engine>(
     commit(raft.change_membership(members, true)).await
 }
 
-/// Commits a joint configuration, which needs a majority of both the present and the new voters.
+/// While this node leads, finishes the changes that were interrupted between their two entries.
+/// Runs until it is dropped.
+pub(crate) async fn finish_interrupted<E: Engine>(raft: ConsensusCore<E>) {
+    loop {
+        tokio::time::sleep(JOINT_CHECK_EVERY).await;
+        if raft.is_leader()
+            && !planted::is(Bug::StayJoint)
+            && let Err(error) = leave_joint(&raft).await
+        {
+            tracing::debug!(%error, "a membership change is not finished yet");
+        }
+    }
+}
+
+/// Whether the newest membership is applied, and not joint.
+fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    let stored = &metrics.membership_config;
+    stored.membership().get_joint_config().len() <= 1 && metrics.last_applied >= *stored.log_id()
+}
+
+/// If the configuration is joint, commits its new voters. A former voter is then no member.
+async fn leave_joint<E: Engine>(raft: &ConsensusCore<E>) -> Result<(), ChangeError> {
+    let stored = Arc::clone(&raft.metrics().borrow_watched().membership_config);
+    let [former, .., new] = stored.membership().get_joint_config().as_slice() else {
+        return Ok(());
+    };
+    let stays = |id: &NodeId| new.contains(id) || !former.contains(id);
+    let nodes = stored.membership().nodes().filter(|(id, _)| stays(id));
+    let nodes = nodes.map(|(id, peer)| (*id, peer.clone())).collect();
+    append(raft, &stored, vec![new.clone()], nodes).await
+}
+
 /// openraft would change one voter in a single step, so that one node of two could remove the
 /// other. `edit` returns whether it has changed the voters.
-async fn enter_joint<E: Engine>(
+async fn change_voters<E: Engine>(
     raft: &ConsensusCore<E>,
     edit: impl FnOnce(&mut BTreeSet<NodeId>) -> bool,
 ) -> Result<(), ChangeError> {
@@ -79,10 +121,29 @@ async fn enter_joint<E: Engine>(
         return Ok(());
     }
     let nodes = stored.membership().nodes().map(|(id, peer)| (*id, peer.clone()));
-    let joint = RaftMembership::new(vec![present, new], BTreeMap::from_iter(nodes))
+    append(raft, &stored, vec![present, new], nodes.collect()).await?;
+    // openraft publishes its metrics after its responses.
+    let wait = raft.wait(Some(CHANGE_COMMITTED_WITHIN));
+    let shown = wait.metrics(|it| it.membership_config != stored, "the joint configuration");
+    shown.await.map_err(|_| ChangeError::Unknown)?;
+    // `finish_interrupted` may be first, so only the result counts.
+    drop(leave_joint(raft).await);
+    let settled = wait.metrics(is_settled, "the new voters").await;
+    settled.map(drop).map_err(|_| ChangeError::Unknown)
+}
+
+/// Commits a membership, unless another than `present` has come first.
+async fn append<E: Engine>(
+    raft: &ConsensusCore<E>,
+    present: &StoredMembership,
+    voters: Vec<BTreeSet<NodeId>>,
+    nodes: BTreeMap<NodeId, Peer>,
+) -> Result<(), ChangeError> {
+    let membership = RaftMembership::new(voters, nodes)
         .map_err(|error| ChangeError::Impossible { reason: error.to_string() })?;
-    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
-    commit(raft.append_membership(joint, EntryPayload::Blank, [unchanged])).await
+    let last_membership_log_id = *present.log_id();
+    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
+    commit(raft.append_membership(membership, EntryPayload::Blank, [unchanged])).await
 }
 
 async fn commit<T>(
@@ -91,7 +152,7 @@ async fn commit<T>(
     match tokio::time::timeout(CHANGE_COMMITTED_WITHIN, entry).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(error))) => Err(refused(&error)),
-        Ok(Err(RaftError::Fatal(_))) | Err(_) => Err(ChangeError::NoLeader),
+        Ok(Err(RaftError::Fatal(_))) | Err(_) => Err(ChangeError::Unknown),
     }
 }
 
@@ -109,16 +170,12 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> ChangeError {
         }
         // Another change came first.
         ClientWriteError::PreconditionFailed(_) => ChangeError::Busy,
-        ClientWriteError::LogEntryDiscarded(_) => ChangeError::NoLeader,
+        ClientWriteError::LogEntryDiscarded(_) => ChangeError::Unknown,
     }
 }
 
 /// Rejects a harmful change before anything is proposed.
 fn check<E: Engine>(raft: &ConsensusCore<E>, change: &MemberChange) -> Result<(), ChangeError> {
-    if !raft.is_leader() {
-        let leader = raft.metrics().borrow_watched().current_leader;
-        return Err(ChangeError::NotLeader { leader });
-    }
     let impossible = |reason: String| Err(ChangeError::Impossible { reason });
     let voters: BTreeSet<NodeId> = raft.voter_ids().collect();
     match *change {
@@ -156,6 +213,8 @@ fn is_member<E: Engine>(raft: &ConsensusCore<E>, node: NodeId) -> bool {
 
 /// Timeout for each entry of a change. A leader that has lost its quorum would wait forever.
 const CHANGE_COMMITTED_WITHIN: Duration = Duration::from_secs(4);
+/// How often a leader looks for a joint configuration.
+const JOINT_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How many entries a learner may lag behind and still be promoted.
 const LEARNER_LAG_ENTRIES: u64 = 1000;
 

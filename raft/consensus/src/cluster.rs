@@ -1,7 +1,7 @@
 //! The cluster handle, and a node's lifecycle from startup to graceful shutdown.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use tollbook_storage::{Engine, Memory};
 
 use crate::backfill::{self, Backfill, BackfillPeers, BackfillProgress};
 use crate::batch::{CommandQueue, Committing, Proposer};
+use crate::change;
 use crate::change_feed::ChangePublisher;
 use crate::clocks;
 use crate::error::{CommitError, StartError};
@@ -376,6 +377,7 @@ async fn launch<E: Engine>(
     tasks.spawn(clocks::watch(raft.clone(), peers.clone(), stop.clone()));
     let failover = failover::watch(raft.clone(), peers.clone(), options.timing);
     tasks.spawn(stop.clone().run_until_cancelled_owned(failover));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(change::finish_interrupted(raft.clone())));
     let repair = PayloadRepair::new(&shared.engine, &state, &feeds.payloads);
     start_filling(&feeds.backfill, repair, &stop, &shared.fatal, workers)?;
     let (queue, queued) = CommandQueue::new(Arc::clone(&shared.counters));
@@ -551,8 +553,10 @@ async fn start_raft<E: Engine>(
     }
     let (me, state) = (NodeId::from(options.node), machine.state());
     let config = Arc::new(options.config().map_err(refused)?);
-    let network = Network { peers: peers.clone() };
+    let metrics = Arc::new(OnceLock::new());
+    let network = Network { peers: peers.clone(), metrics: Arc::clone(&metrics) };
     let raft = ConsensusCore::new(me, config, network, log, machine).await.map_err(refused)?;
+    metrics.get_or_init(|| raft.metrics());
     if options.begins {
         let members = BTreeMap::from([(me, options.peer.clone())]);
         match raft.initialize(members).await {
@@ -592,6 +596,7 @@ async fn start_raft<E: Engine>(
             installs: Arc::default(),
         },
         away: shared.away.clone(),
+        fatal: shared.fatal.clone(),
     }));
     if options.begins && is_lone_voter(&raft) {
         raft.trigger().elect(true).await.map_err(refused)?;

@@ -289,6 +289,7 @@ mod tests {
         let members =
             BTreeMap::from([(1, member(1, true)), (2, member(2, true)), (3, member(3, false))]);
         let mut status = MemberStatus {
+            is_joint: false,
             committed: None,
             node: 1,
             term: 1,

@@ -22,6 +22,11 @@ pub enum FatalFailure {
     /// Storage failed, or its content conflicts with a write.
     #[error("storage failed")]
     Engine(#[from] EngineError),
+    #[error(
+        "this node lacks Raft entry {index}, which it has acknowledged to node {leader}: its disk \
+         was rolled back"
+    )]
+    LostEntries { leader: NodeId, index: u64 },
     /// An entry comes from a newer version of Tollbook. Other nodes have applied what this node
     /// would skip.
     #[error("Raft entry {index} needs a newer version of Tollbook")]
@@ -44,6 +49,14 @@ pub enum FatalFailure {
     /// A thread exited because of a bug.
     #[error("thread `{name}` exited unexpectedly")]
     Thread { name: &'static str },
+}
+
+impl FatalFailure {
+    /// Whether the data directory is an earlier copy of itself, and must not be started again.
+    #[must_use]
+    pub const fn is_rollback(&self) -> bool {
+        matches!(self, Self::LostEntries { .. } | Self::RolledBack { .. })
+    }
 }
 
 impl From<StoredBytesError> for FatalFailure {

@@ -7,8 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollbook_audit::Head;
-use tollbook_state::command::Micros;
+use tollbook_state::State;
 use tollbook_storage::{Engine, MetaKey};
 
 use crate::codec::{self, AppliedMark};
@@ -23,10 +22,8 @@ use crate::types::{EntryPayload, LeaderId, LogEntry, LogId, NodeId, Peer, RaftMe
 pub struct Survivor {
     /// The members that recovery will remove, with their names.
     pub others: BTreeMap<NodeId, String>,
-    /// Audit records in the durable state. The Raft log may contain more.
-    pub records: u64,
-    /// The Raft log time of the durable state.
-    pub last: Micros,
+    /// The durable state. The Raft log may have later entries.
+    pub state: State,
     node: NodeId,
     me: Peer,
     log: SurvivorLogEnd,
@@ -60,14 +57,7 @@ impl Survivor {
             }
         }
         let not_member = || StartError::NotMember { node: u32::try_from(node).unwrap_or_default() };
-        Ok(Self {
-            others,
-            records: state.head().map_or(0, Head::size),
-            last: state.now(),
-            node,
-            me: me.ok_or_else(not_member)?,
-            log,
-        })
+        Ok(Self { others, state, node, me: me.ok_or_else(not_member)?, log })
     }
 
     /// Makes the node the only member. Durable on return; safe to repeat.

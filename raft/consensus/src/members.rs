@@ -27,6 +27,8 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(15);
 const CHANGE_ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 /// Timeout for the leader's response to a read index request.
 const READ_INDEX_ANSWERED_WITHIN: Duration = Duration::from_secs(3);
+/// A member that is silent for this long is down.
+const MEMBER_DOWN_AFTER: Duration = Duration::from_secs(5);
 /// Delay before a failed request to the leader is retried.
 const LEADER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,6 +53,9 @@ pub struct MemberStatus {
     /// nodes). `None` if there has been none since startup.
     pub quorum: Option<Duration>,
     pub members: BTreeMap<NodeId, Member>,
+    /// Whether the voters are being changed. The cluster then needs a majority of both the former
+    /// and the new ones, and `members` shows them all as voters.
+    pub is_joint: bool,
 }
 
 /// A cluster member, as seen by this node.
@@ -63,6 +68,14 @@ pub struct Member {
     pub matched: Option<u64>,
     /// The last contact with this member. `None` for this node, or if there has been none.
     pub heard: Option<LastContact>,
+}
+
+impl Member {
+    /// Whether this node has heard from it lately.
+    #[must_use]
+    pub fn is_up(&self) -> bool {
+        self.heard.is_some_and(|heard| heard.ago < MEMBER_DOWN_AFTER)
+    }
 }
 
 /// Operations on the consensus core, without its engine type parameter.
@@ -154,6 +167,7 @@ impl Members {
             applied: metrics.last_applied.map(|log_id| log_id.index),
             quorum,
             members: members.collect(),
+            is_joint: membership.get_joint_config().len() > 1,
         }
     }
 
@@ -235,17 +249,14 @@ impl Members {
     /// for a leadership transfer, has begun. Changes are idempotent.
     pub async fn change(&self, change: MemberChange) -> Result<(), ChangeError> {
         let end = Instant::now() + CHANGE_WITHIN;
+        let mut may_have_begun = false;
         loop {
-            let result = self.change_once(change.clone()).await;
-            let again = matches!(
-                result,
-                Err(ChangeError::Busy | ChangeError::NotLeader { .. } | ChangeError::NoLeader)
-            );
-            if !again {
-                return result;
-            }
-            if Instant::now() >= end {
-                return result;
+            let Err(error) = self.change_once(change.clone()).await else {
+                return Ok(());
+            };
+            may_have_begun |= error == ChangeError::Unknown;
+            if matches!(error, ChangeError::Impossible { .. }) || Instant::now() >= end {
+                return Err(if may_have_begun { ChangeError::Unknown } else { error });
             }
             sleep(LEADER_RETRY_PAUSE).await;
         }
@@ -263,8 +274,8 @@ impl Members {
             self.peers.call(leader, peer, &request, Urgency::Usual, CHANGE_ANSWERED_WITHIN).await;
         match answer {
             Ok(PeerAnswer::Changed(result)) => result,
-            // Changes are idempotent, so a retry is safe even if this one took effect.
-            Ok(_) | Err(_) => Err(ChangeError::NoLeader),
+            Err(LinkError::Unreachable { .. }) => Err(ChangeError::NoLeader),
+            Ok(_) | Err(_) => Err(ChangeError::Unknown),
         }
     }
 

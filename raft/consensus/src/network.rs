@@ -2,14 +2,16 @@
 //! ordered stream; every other message is a separate call.
 
 use std::future::Future;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -19,7 +21,7 @@ use crate::limits::SNAPSHOT_BYTES_PER_SECOND;
 use crate::peers::Peers;
 use crate::snapshot::{Snapshot, SnapshotChunk, SnapshotContent, StateCopy};
 use crate::transport::{Channel, LinkError, Urgency};
-use crate::types::{NodeId, Peer, SnapshotMeta, TypeConfig, Vote};
+use crate::types::{MetricsReceiver, NodeId, Peer, SnapshotMeta, TypeConfig, Vote};
 use crate::wire::{self, PeerAnswer, PeerRequest};
 
 /// Timeout for the response to an append. A follower responds after its sync, and a slow sync must
@@ -37,15 +39,18 @@ const TRANSFER_STALLED_AFTER: Duration = Duration::from_secs(50);
 const PEER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Creates a [`PeerNetwork`] for each peer.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
+    /// Set as soon as openraft has started.
+    pub(crate) metrics: Arc<OnceLock<MetricsReceiver>>,
 }
 
 /// openraft's client for one peer.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct PeerNetwork {
     peers: Peers,
+    metrics: Arc<OnceLock<MetricsReceiver>>,
     node: NodeId,
     peer: Peer,
     /// A heartbeat client sends one message at a time, with the highest priority.
@@ -58,6 +63,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> PeerNetwork {
         PeerNetwork {
             peers: self.peers.clone(),
+            metrics: Arc::clone(&self.metrics),
             node: target,
             peer: node.clone(),
             heartbeat: false,
@@ -88,10 +94,32 @@ impl PeerNetwork {
         within: Duration,
     ) -> Result<AppendResult<TypeConfig>, LinkError> {
         let request = PeerRequest::Append(append);
-        let PeerAnswer::Appended(result) = self.ask(request, Urgency::Urgent, within).await? else {
+        self.appended(self.ask(request, Urgency::Urgent, within).await?)
+    }
+
+    /// openraft must not see a conflict below what the peer has acknowledged, which would break
+    /// its record of that peer. The peer learns of its loss from the next heartbeat.
+    fn appended(&self, answer: PeerAnswer) -> Result<AppendResult<TypeConfig>, LinkError> {
+        let PeerAnswer::Appended(result) = answer else {
             return Err(unexpected(self.node));
         };
+        if let Err(AppendError::Conflict { log_id, .. }) = &result
+            && self.acknowledged().is_some_and(|index| log_id.index <= index)
+        {
+            return Err(LinkError::Unreachable {
+                node: self.node,
+                address: self.peer.peer_address.clone(),
+                reason: "it has lost entries that it had acknowledged".to_owned(),
+            });
+        }
         Ok(result)
+    }
+
+    /// The last entry that the peer has acknowledged to this leader.
+    fn acknowledged(&self) -> Option<u64> {
+        let metrics = self.metrics.get()?.borrow_watched();
+        let matched = metrics.replication.as_ref()?.get(&self.node)?;
+        matched.map(|matched| matched.index)
     }
 
     async fn vote_on(
@@ -361,9 +389,8 @@ where
             Ok(None) => Err(ended(node)),
             Ok(Some(answer)) => network.peers.read(node, &answer),
         };
-        match read {
-            Ok(PeerAnswer::Appended(result)) => Some((Ok(result), Some((receive, unanswered)))),
-            Ok(_) => Some((Err(failed(&unexpected(node))), None)),
+        match read.and_then(|answer| network.appended(answer)) {
+            Ok(result) => Some((Ok(result), Some((receive, unanswered)))),
             Err(error) => Some((Err(failed(&error)), None)),
         }
     });

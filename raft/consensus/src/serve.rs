@@ -8,14 +8,16 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tokio::sync::mpsc;
 
 use tollbook_state::codec::decode_place;
+use tollbook_state::planted::{self, Bug};
 use tollbook_storage::Engine;
 
 use crate::backfill::Backfill;
 use crate::change;
+use crate::fatal::{Fatal, FatalFailure};
 use crate::forward;
 use crate::members::read_index;
 use crate::options::{PeerRequestHandler, PeerStreamHandler, WallClock};
@@ -37,6 +39,7 @@ pub(crate) struct PeerService<E: Engine> {
     pub(crate) backfill: Arc<Backfill<E>>,
     pub(crate) receiver: SnapshotReceiver<E>,
     pub(crate) away: Offloader,
+    pub(crate) fatal: Fatal,
 }
 
 impl<E: Engine> Clone for PeerService<E> {
@@ -50,6 +53,7 @@ impl<E: Engine> Clone for PeerService<E> {
             backfill: Arc::clone(&self.backfill),
             receiver: self.receiver.clone(),
             away: self.away.clone(),
+            fatal: self.fatal.clone(),
         }
     }
 }
@@ -106,9 +110,7 @@ impl<E: Engine> PeerService<E> {
 
     async fn answer(&self, from: NodeId, request: PeerRequest) -> PeerAnswer {
         match request {
-            PeerRequest::Append(append) => {
-                or_stopping(self.raft.append_entries(append).await, PeerAnswer::Appended)
-            }
+            PeerRequest::Append(heartbeat) => self.heartbeat(from, heartbeat).await,
             PeerRequest::Ask(bytes) => PeerAnswer::Asked((self.on_ask)(from, bytes).await),
             PeerRequest::Change(change) => {
                 PeerAnswer::Changed(change::apply(&self.raft, &self.peers, change).await)
@@ -138,6 +140,25 @@ impl<E: Engine> PeerService<E> {
                 PeerAnswer::Refused(PeerRefusal::Malformed)
             }
         }
+    }
+
+    /// Only a heartbeat comes outside a stream. It follows the last entry that this node has
+    /// acknowledged, so a conflict proves that the disk was rolled back. The leader never sends
+    /// that entry again, and this node may have forgotten votes too, so it stops.
+    async fn heartbeat(
+        &self,
+        leader: NodeId,
+        heartbeat: AppendEntriesRequest<TypeConfig>,
+    ) -> PeerAnswer {
+        let is_empty = heartbeat.entries.is_empty();
+        let result = self.raft.append_entries(heartbeat).await;
+        if let Ok(Err(AppendError::Conflict { log_id, .. })) = &result
+            && is_empty
+            && !planted::is(Bug::IgnoreLostEntries)
+        {
+            drop(self.fatal.fail(FatalFailure::LostEntries { leader, index: log_id.index }));
+        }
+        or_stopping(result, PeerAnswer::Appended)
     }
 
     /// Proposes a peer's batch, stamped by this node's clock, if this node leads.

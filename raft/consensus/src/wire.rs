@@ -130,7 +130,7 @@ pub enum ChangeError {
     /// The change would be harmful, or names an unknown node.
     #[error("cannot change the cluster membership: {reason}")]
     Impossible { reason: String },
-    /// No leader was found, or it does not respond. The change may have been made.
+    /// No leader was found. Nothing was changed.
     #[error("the cluster has no reachable leader; try again")]
     NoLeader,
     /// The node that was asked is not the leader. Nothing was changed.
@@ -139,6 +139,12 @@ pub enum ChangeError {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
+    /// The change may have begun. If it has, a leader finishes it.
+    #[error(
+        "the membership change was not confirmed in time, so its outcome is unknown; if it has \
+         begun, the cluster finishes it once a quorum is back. See `tollbook cluster status`"
+    )]
+    Unknown,
 }
 
 /// The result of forwarding a batch.
@@ -404,6 +410,7 @@ impl PeerAnswer {
             6 => Self::Changed(Err(ChangeError::NoLeader)),
             7 => Self::Changed(Err(ChangeError::NotLeader { leader: node(&mut cursor)? })),
             11 => Self::Changed(Err(ChangeError::Busy)),
+            25 => Self::Changed(Err(ChangeError::Unknown)),
             8 => Self::Forwarded(ForwardResult::Done),
             9 => Self::Forwarded(ForwardResult::NotLeader { leader: node(&mut cursor)? }),
             10 => Self::Forwarded(ForwardResult::Unknown),
@@ -499,6 +506,7 @@ fn put_changed(out: &mut Vec<u8>, result: &Result<(), ChangeError>) {
         }
         Err(ChangeError::Busy) => out.put_u8(11),
         Err(ChangeError::NoLeader) => out.put_u8(6),
+        Err(ChangeError::Unknown) => out.put_u8(25),
         Err(ChangeError::NotLeader { leader }) => {
             out.put_u8(7);
             put_node(out, *leader);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 
 use tollbook_audit::note::LogKey;
@@ -100,25 +101,33 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// Starts everything that runs as long as the node does.
-    pub(crate) fn run(&self, clients: u64, desk: CosignerSlot, clock: WallClock, rng: &mut Rng) {
+    /// Starts everything that runs as long as the node does. Returns the tasks of its clients.
+    pub(crate) fn run(
+        &self,
+        clients: u64,
+        desk: CosignerSlot,
+        clock: WallClock,
+        rng: &mut Rng,
+    ) -> Vec<AbortHandle> {
         let on = Handle::current();
         drop(on.spawn(self.clone().begin()));
         drop(on.spawn(self.clone().sign(desk, clock)));
         drop(on.spawn(self.clone().keep_house(rng.fork())));
+        let mut tasks = Vec::new();
         for _ in 0..clients {
-            drop(on.spawn(self.clone().client(rng.fork())));
+            tasks.push(on.spawn(self.clone().client(rng.fork())));
         }
-        drop(on.spawn(self.clone().controlled_client(rng.fork())));
+        tasks.push(on.spawn(self.clone().controlled_client(rng.fork())));
         if self.numbers.has_locks && clients > 0 {
-            drop(on.spawn(self.clone().change_locks(rng.fork())));
+            tasks.push(on.spawn(self.clone().change_locks(rng.fork())));
         }
         if self.numbers.has_marks && clients > 0 {
-            drop(on.spawn(self.clone().pay(rng.fork())));
+            tasks.push(on.spawn(self.clone().pay(rng.fork())));
         }
         if let Some(numbers) = self.numbers.parts.clone().filter(|_| clients > 0) {
-            drop(on.spawn(self.clone().change_parts(numbers, rng.fork())));
+            tasks.push(on.spawn(self.clone().change_parts(numbers, rng.fork())));
         }
+        tasks.iter().map(JoinHandle::abort_handle).collect()
     }
 
     /// Commits a command and records it in the history. `None` if the client timed out.
@@ -444,6 +453,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Check(_) => "check",
         Command::ProcessRestart { .. } => "process_restart",
         Command::ServerKeysMove(..) => "server_keys_move",
+        Command::Recovery(_) => "recovery",
         Command::MarksRestore { .. } => "marks_restore",
         Command::GrantRevoke { .. } => "grant_revoke",
         Command::Intent(_) => "intent",

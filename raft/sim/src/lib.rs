@@ -20,6 +20,7 @@ mod planted;
 mod process;
 mod rng;
 mod signer;
+mod tolerance;
 mod trace;
 mod workload;
 mod world;
@@ -106,5 +107,6 @@ fn live(world: &mut World) -> Result<usize, Violation> {
     })?;
     let records = world.check(healing)?;
     world.await_purges(|world| members.tend(world))?;
+    tolerance::check(world)?;
     Ok(records)
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
 use tollbook_raft::WallClock;
@@ -47,11 +48,13 @@ pub(crate) enum ProcessEnd {
 #[derive(Clone, Debug)]
 pub(crate) struct StageHandle {
     stage: Arc<Mutex<Stage>>,
+    /// The tasks of the process's clients.
+    pub(crate) clients: Arc<Mutex<Vec<AbortHandle>>>,
 }
 
 impl StageHandle {
     pub(crate) fn new() -> Self {
-        Self { stage: Arc::new(Mutex::new(Stage::Starting)) }
+        Self { stage: Arc::new(Mutex::new(Stage::Starting)), clients: Arc::default() }
     }
 
     /// Why it ended, if it did.
@@ -87,6 +90,7 @@ impl StageHandle {
 impl Drop for Process {
     fn drop(&mut self) {
         *self.watch.stage.lock() = Stage::Stopped;
+        self.watch.clients.lock().clear();
     }
 }
 

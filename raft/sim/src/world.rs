@@ -1,7 +1,8 @@
 //! The simulated world: machines, the network, faults and time.
 //!
-//! A run has three phases. First, faults are injected while clients work. Then all faults end, and
-//! the cluster must recover and serve within a bounded time. Finally the invariants are checked.
+//! A run has four phases. First, faults are injected while clients work. Then all faults end, and
+//! the cluster must recover and serve within a bounded time. Then the invariants are checked.
+//! Finally [`crate::tolerance`] tests that the cluster still survives a failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -341,6 +342,14 @@ impl World {
         }
     }
 
+    /// Ends the clients' work, which takes most of a run's time.
+    pub(crate) fn end_clients(&mut self) {
+        self.working = false;
+        for process in self.machines.values().filter_map(|machine| machine.process.as_ref()) {
+            process.watch.clients.lock().drain(..).for_each(|client| client.abort());
+        }
+    }
+
     /// Uses up the last grant's quota through all serving nodes, until a call is denied or time
     /// runs out. `tend` advances membership changes, and returns whether none is pending.
     pub(crate) fn serve_remaining_quota(
@@ -571,7 +580,7 @@ async fn live(options: ClusterOptions, parts: ProcessInputs, watch: StageHandle)
         let founding = gateway.clone().found(genesis, nodes, rng.fork());
         drop(tokio::runtime::Handle::current().spawn(founding));
     }
-    gateway.run(clients, desk, clock, &mut rng);
+    watch.clients.lock().extend(gateway.run(clients, desk, clock, &mut rng));
     watch.set(Stage::Serving(Box::new(gateway)));
     node.await;
     watch.set(Stage::Stopped);

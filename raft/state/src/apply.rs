@@ -178,6 +178,9 @@ impl State {
             Command::ServerKeysMove(put, credentials) => {
                 self.server_keys_move(entry, *put, credentials)
             }
+            Command::Recovery(command) => {
+                self.recovery_command(entry, *command).unwrap_or_else(identity)
+            }
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),

@@ -6,3 +6,4 @@ pub(crate) mod joins;
 pub(crate) mod keys;
 pub(crate) mod members;
 pub(crate) mod nodes;
+pub(crate) mod recovery;

@@ -61,6 +61,7 @@ pub use self::audit::payloads::PayloadFile;
 pub use self::capacity::LimitUse;
 pub use self::checks::ExternalCheck;
 pub use self::cluster::keys::LogKeyChange;
+pub use self::cluster::recovery::{KnownLoss, PendingCa};
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
 pub use self::dispatch::oauth::GATEWAY_ACTOR;
 pub use self::grants::issuers::TrustedIssuer;
@@ -199,6 +200,7 @@ pub struct State {
     scim: scim::table::ScimTables,
     denials: StateTable<GrantId, locks::denials::DenialCounts>,
     log_key_changes: Vec<LogKeyChange>,
+    recovery: cluster::recovery::RecoveryRow,
     teams: teams::table::TeamTables,
     marks: marks::MarkTable,
     checks: StateTable<String, ExternalCheck>,

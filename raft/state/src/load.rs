@@ -274,6 +274,7 @@ impl State {
             Row::Scim(row) => encoded(self.scim.get(**row).as_ref()),
             Row::Issuer(name) => encoded(self.issuer(name).map(|issuer| &**issuer)),
             Row::LogKeyChanges => encoded(self.stored_key_changes()),
+            Row::Recovery => encoded(self.recovery.stored()),
             Row::Lock(id) => encoded(self.lock(*id)),
             Row::TaskCall(grant, handle) => encoded(self.task_calls.get(&(*grant, *handle))),
             Row::TokensSince => encoded(self.oauth.tokens_since.as_ref()),
@@ -374,6 +375,7 @@ impl State {
             .chain(self.marks.rows())
             .chain(self.checks.keys().cloned().map(Row::Check))
             .chain(self.managed_rows())
+            .chain(self.recovery.stored().map(|_| Row::Recovery))
     }
 
     /// Loads one row and returns its identity.
@@ -532,6 +534,10 @@ impl State {
                 let name = issuer.name.clone();
                 self.issuers.insert(name.clone(), issuer.into());
                 Row::Issuer(name)
+            }
+            Some(rows::RECOVERY) => {
+                self.recovery = row.decode()?;
+                Row::Recovery
             }
             Some(rows::LOG_KEY_CHANGES) => {
                 self.log_key_changes = row.decode()?;

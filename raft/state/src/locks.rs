@@ -129,7 +129,7 @@ impl State {
     }
 
     /// `Conflict`: another lock has this ID.
-    fn lock_add(
+    pub(crate) fn lock_add(
         &mut self,
         entry: &mut Entry,
         actor: &str,
@@ -186,6 +186,9 @@ impl State {
         let fields = (before, self.lock_fields(id));
         let event = AdminEvent { actor, action, target: &id.to_string(), name: &title };
         self.described_record(entry, event, &fields);
+        if self.lock(id).is_none() {
+            self.accept_loss(entry, actor, id);
+        }
         Ok(DONE)
     }
 

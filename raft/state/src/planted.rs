@@ -17,6 +17,8 @@ pub enum Bug {
     DropSeenBytes,
     /// Admission does not check locks.
     IgnoreLocks,
+    /// A follower that lacks what it has acknowledged keeps running.
+    IgnoreLostEntries,
     /// An approval is not used up by the call that it admits.
     KeepApproval,
     /// The Raft log is purged up to an index whose state is not on disk yet.
@@ -37,18 +39,21 @@ pub enum Bug {
     SkipPayloadSync,
     /// A write counts as durable without a sync.
     SkipSync,
+    /// No leader finishes an interrupted change of the voters.
+    StayJoint,
     /// A call may have a second outcome.
     TwoOutcomes,
 }
 
 impl Bug {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 19] = [
         Self::ClockBack,
         Self::DropMarks,
         Self::DropRevocation,
         Self::DropRevisionCheck,
         Self::DropSeenBytes,
         Self::IgnoreLocks,
+        Self::IgnoreLostEntries,
         Self::KeepApproval,
         Self::PurgeEarly,
         Self::PurgeGreedily,
@@ -59,6 +64,7 @@ impl Bug {
         Self::SkipPayloadRepair,
         Self::SkipPayloadSync,
         Self::SkipSync,
+        Self::StayJoint,
         Self::TwoOutcomes,
     ];
 }

@@ -620,6 +620,7 @@ pub(crate) enum Row {
     Mark(Box<(CallId, ValueHash)>),
     Check(String),
     Managed(String),
+    Recovery,
 }
 
 /// A row about the senders of tokens.
@@ -691,6 +692,7 @@ pub(crate) const SOFTWARE: u8 = b'@';
 pub(crate) const SCIM: u8 = b'&';
 pub(crate) const ISSUER: u8 = b'%';
 pub(crate) const LOG_KEY_CHANGES: u8 = b'!';
+pub(crate) const RECOVERY: u8 = b'^';
 pub(crate) const EVICTED: u8 = b'<';
 pub(crate) const TEAM: u8 = b'#';
 pub(crate) const MARK: u8 = b'*';
@@ -768,6 +770,7 @@ impl Row {
             Self::Scim(row) => joined(SCIM, &encode(row)),
             Self::Issuer(name) => joined(ISSUER, name.as_bytes()),
             Self::LogKeyChanges => joined(LOG_KEY_CHANGES, &[]),
+            Self::Recovery => joined(RECOVERY, &[]),
             Self::Evicted => joined(EVICTED, &[]),
             Self::Team(row) => joined(TEAM, &encode(row)),
             Self::Mark(id) => [&[MARK][..], &id.0.0, &id.1.0].concat(),

@@ -127,6 +127,7 @@ impl State {
             | Row::Round(..)
             | Row::Seen(..)
             | Row::Sender(SenderRow::Proof(_))
+            | Row::Recovery
             | Row::Setting(_)
             | Row::Settled(_)
             | Row::Shadow(_)

@@ -84,6 +84,8 @@ actions! {
         JoinRefused = "join_refused",
         JoinTokenPut = "join_token_put",
         LogKeyRotate = "log_key_rotate",
+        LossAccept = "loss_accept",
+        LossFound = "loss_found",
         Recover = "recover",
         Version = "version",
     }
@@ -120,7 +122,7 @@ actions! {
         LockRemove = "lock_remove",
         LockSet = "lock_set",
     }
-    Mark = "mark" { MarkRestore = "mark_restore" }
+    Mark = "mark" { MarkLost = "mark_lost", MarkReset = "mark_reset", MarkRestore = "mark_restore" }
     OAuth = "oauth" { OAuthConnect = "oauth_connect", OAuthDisconnect = "oauth_disconnect" }
     Pinning = "pinning" { ToolsMode = "tools_mode" }
     Policy = "policy" { PolicyPut = "policy_put", PolicyRemove = "policy_remove" }

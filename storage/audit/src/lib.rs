@@ -16,6 +16,7 @@ mod calls;
 pub mod check;
 mod chunks;
 pub mod commitment;
+pub mod continuity;
 #[cfg(feature = "std")]
 pub mod dir;
 pub mod disclosure;

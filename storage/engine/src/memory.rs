@@ -51,14 +51,14 @@ pub struct Disk {
 
 /// The first and last index of each simulated log file. A purge deletes the files whose entries are
 /// all purged.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct MemoryLogFiles {
     ranges: Vec<(u64, u64)>,
     /// Planted bug: a purge also deletes a file that ends with the first retained entry.
     greedy: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct DiskContents {
     /// Writes and syncs since the beginning.
     steps: u64,
@@ -93,7 +93,7 @@ enum AuxiliaryFile {
     Staged,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct DiskFaults {
     /// Writes fail because the disk is full.
     full: bool,
@@ -102,7 +102,7 @@ struct DiskFaults {
 }
 
 /// How long syncs take.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct SyncDelays {
     /// The usual maximum.
     usual_us: u64,
@@ -300,7 +300,7 @@ impl File {
 }
 
 /// A small seeded generator, so that the same data survives on every run.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct SeededPicker(u64);
 
 impl SeededPicker {
@@ -317,6 +317,12 @@ impl SeededPicker {
 }
 
 impl Disk {
+    /// Another disk with the same contents, as a snapshot of a running machine has them.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        Self { platter: Arc::new(Mutex::new(self.platter.lock().clone())) }
+    }
+
     /// A new, empty disk.
     #[must_use]
     pub fn new() -> Self {

@@ -2,6 +2,7 @@
 //! the records of some grants, and instructions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -12,7 +13,9 @@ use sha2::{Digest as _, Sha256};
 use super::partial::{PartialPlan, checkpoint_of, select};
 use super::show::clean;
 use super::{Evidence, EvidenceQuery, Format, RecheckSummary, report};
-use tollbook_audit::dir::{self, VerifyOptions, list, log_dir, open_file, trust_path};
+use tollbook_audit::dir::{
+    self, VerifyOptions, entry_in_the_way, list, log_dir, open_file, trust_path,
+};
 use tollbook_audit::hex;
 use tollbook_audit::layout::{
     CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, parse_note_name, segment_name,
@@ -48,7 +51,10 @@ pub enum ExportError {
     /// A file cannot be read or written.
     Io { path: PathBuf, source: io::Error },
     /// The output directory is not empty.
-    NotEmpty,
+    NotEmpty {
+        /// The first entry that is in the way.
+        entry: OsString,
+    },
     /// A partial export needs a log that verifies, and this one does not.
     NotVerified(Box<Report>),
     /// The source is a partial export itself.
@@ -78,7 +84,11 @@ impl fmt::Display for ExportError {
             Self::Io { path, .. } => {
                 write!(f, "`{}` cannot be read or written", shown(&path.to_string_lossy()))
             }
-            Self::NotEmpty => f.write_str("the output directory is not empty; choose another"),
+            Self::NotEmpty { entry } => {
+                let entry = entry.to_string_lossy();
+                let entry = entry.escape_debug();
+                write!(f, "the output directory is not empty: it has `{entry}`; choose another")
+            }
             Self::NotVerified(report) => {
                 let verdict = report.verdict.name();
                 write!(f, "nothing was exported, because the audit log is `{verdict}`")?;
@@ -121,7 +131,7 @@ impl std::error::Error for ExportError {
             Self::Io { source, .. } => Some(source),
             Self::Ambiguous(_)
             | Self::Inside
-            | Self::NotEmpty
+            | Self::NotEmpty { .. }
             | Self::NotVerified(_)
             | Self::Partial
             | Self::Reused { .. }
@@ -278,9 +288,8 @@ impl ExportFolder {
         }
         let is_new = !out.exists();
         fs::create_dir_all(out).map_err(|source| at(out, source))?;
-        let mut entries = fs::read_dir(out).map_err(|source| at(out, source))?;
-        if entries.next().is_some() {
-            return Err(ExportError::NotEmpty);
+        if let Some(entry) = entry_in_the_way(out, |_| false).map_err(|source| at(out, source))? {
+            return Err(ExportError::NotEmpty { entry });
         }
         Ok(Self { out: out.to_owned(), is_new, unfinished: BTreeSet::new(), sums: BTreeMap::new() })
     }

@@ -130,6 +130,20 @@ impl Node {
         node
     }
 
+    /// Starts a restored node, and removes the locks that the restore has placed.
+    pub fn serve_restored(dir: &Path) -> Self {
+        let node = Self::serve(dir);
+        node.remove_recovery_locks();
+        node
+    }
+
+    pub fn remove_recovery_locks(&self) {
+        let locks = self.json(&["lock", "list"]);
+        for lock in locks.as_array().unwrap().iter().filter(|lock| lock["source"] == "recovery") {
+            self.json(&["lock", "remove", lock["id"].as_str().unwrap()]);
+        }
+    }
+
     /// A node that is not running. The caller owns its data directory, which need not exist yet.
     pub fn at(dir: PathBuf) -> Self {
         Self { dir, child: None, is_captured: false, log_start: 0, log_read: 0, home: None }

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use tollbook_archive::{Archive, FolderStore, UploadSource, Uploader};
+use tollbook_archive::{Archive, ArchiveComparison, FolderStore, UploadSource, Uploader};
 use tollbook_audit::Micros;
+use tollbook_audit::trust::Trust;
 
 fn golden(name: &str) -> PathBuf {
     let logs = "../../../storage/audit/tests/audit/golden";
@@ -41,7 +42,13 @@ impl Desk {
     fn archive(&self, name: &str, log_id: &str) {
         fs::create_dir_all(self.path("archive")).unwrap();
         let store = Arc::new(FolderStore::new(&self.path("archive")));
-        let mut uploader = Uploader::open(Archive::new(store, log_id, Duration::ZERO)).unwrap();
+        let trust = Trust::parse(&fs::read(golden(name).join("trust.policy")).unwrap()).unwrap();
+        let end = Archive::new(store, log_id, Duration::ZERO).end(&trust).unwrap();
+        let Ok(ArchiveComparison::Continues(writer)) = end.compare(&(&golden(name)).into(), 0)
+        else {
+            panic!("every log continues an empty archive");
+        };
+        let mut uploader = Uploader::new(writer);
         let source = UploadSource {
             data: &golden(name),
             now: Micros(0),

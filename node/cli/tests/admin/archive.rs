@@ -5,6 +5,7 @@ mod evidence;
 mod legacy;
 mod private;
 mod recent;
+mod rollback;
 mod tail;
 
 use std::fs;

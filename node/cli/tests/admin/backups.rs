@@ -214,7 +214,8 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     let said = text(&verified.stdout);
     assert!(verified.status.success(), "{verified:?}");
     assert!(said.contains("partly checked") && said.contains("roles, credentials"), "{said}");
-    let done = restore(&made, &space.path().join("new"), &["--grants", "keep", "--output", "json"]);
+    let flags = ["--grants", "keep", "--accept-loss", "--output", "json"];
+    let done = restore(&made, &space.path().join("new"), &flags);
     let shown: Value = serde_json::from_slice(&done.stdout).unwrap();
     assert_eq!(shown["state_signed"], false, "{shown}");
     assert!(text(&done.stderr).contains("not checked: this backup is from before"));

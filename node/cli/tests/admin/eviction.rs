@@ -7,10 +7,11 @@ use std::{fs, io};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use tollbook_archive::{Archive, FolderStore};
+use tollbook_archive::{Archive, ArchiveComparison, FolderStore};
 use tollbook_audit::dir::{Records, segments};
 use tollbook_audit::layout::payload_name;
 use tollbook_audit::payload::{expired_before, payload_files};
+use tollbook_audit::trust::Trust;
 use tollbook_kit::{Node, assert_has, eventually, http, retry, text};
 
 use crate::destinations::Receiver;
@@ -239,8 +240,13 @@ fn an_eviction_does_not_excuse_objects_that_the_archive_lacks() {
     let edge = tollbook_state::codec::encode(&tollbook_audit::dir::edge(dir, before).unwrap());
     let archive = Archive::find(Arc::new(FolderStore::new(folder)), None).unwrap();
     let size = Records::open(dir, before).unwrap().count() as u64 + before;
-    eventually(|| (archive.size().unwrap() >= size && verify().status.success()).then_some(()));
-    archive.put_index(&format!("edge-{before:020}"), &edge).unwrap();
+    let trust = Trust::parse(&fs::read(dir.join("trust.policy")).unwrap()).unwrap();
+    let end = || archive.end(&trust).unwrap();
+    eventually(|| (end().size() >= size && verify().status.success()).then_some(()));
+    let Ok(ArchiveComparison::Continues(writer)) = end().compare(&dir.into(), u64::MAX) else {
+        panic!("the node's log continues its archive");
+    };
+    writer.put_index(&format!("edge-{before:020}"), &edge).unwrap();
     fs::remove_dir_all(cluster.first_part().parent().unwrap()).unwrap();
     let output = verify();
     assert_eq!(output.status.code(), Some(3), "{output:?}");

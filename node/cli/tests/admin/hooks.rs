@@ -241,7 +241,7 @@ fn a_restored_node_answers_hooks_under_the_same_policy() {
          127.0.0.1:0 --peer 127.0.0.1:0 --seal-key {home}/n0/keys/seal.key"
     ));
     assert!(restored.status.success(), "{restored:?}");
-    let node = Node::serve(&fixture.home.path().join("new"));
+    let node = Node::serve_restored(&fixture.home.path().join("new"));
     assert_eq!(node.json(&["export"]), fixture.json("export"));
     let agent = agent.at(&node);
     assert!(before(&agent, ("2", "Bash")) && !before(&agent, ("3", "Read")));

@@ -381,7 +381,7 @@ fn files_manage_issuers_and_a_restore_keeps_them() {
     restore.arg("--seal-key").arg(fixture.nodes[0].dir.join("keys/seal.key"));
     let restored = restore.args(Node::LISTENERS).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
-    let node = Node::serve(&dir);
+    let node = Node::serve_restored(&dir);
     assert_eq!(text(&node.run(&["export"]).stdout), exported);
     let url = node.address("data") + "/mcp/s/";
     assert_has(&http::call(&url, &jwt).body, "\"ran\"");

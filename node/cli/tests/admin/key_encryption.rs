@@ -90,16 +90,17 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
     let wrong = restore(&backup, &at("wrong"), &["--seal-key", other.to_str().unwrap()]);
     assert_refused(&wrong, 6, "TB-BACKUP");
 
-    let bare = restore(&backup, &at("bare"), &[]);
+    assert_refused(&restore(&backup, &at("bare"), &[]), 2, "TB-RESTORE-LOSS");
+    let bare = restore(&backup, &at("bare"), &["--accept-loss"]);
     let made: Value = serde_json::from_slice(&bare.stdout).unwrap();
     assert_eq!(made["lost_credentials"], json!(["ann/key", "key"]), "{made}");
-    let bare = Node::serve(&at("bare"));
+    let bare = Node::serve_restored(&at("bare"));
     assert!(!call(&grant, &bare));
 
     for (flag, file) in [("--seal-key", &seal), ("--recovery-key", &recovery)] {
         let made = restore(&backup, &at(flag), &[flag, file.to_str().unwrap()]);
         assert!(made.status.success(), "{made:?}");
-        let node = Node::serve(&at(flag));
+        let node = Node::serve_restored(&at(flag));
         let before = server.heard().len();
         assert!(call(&grant, &node));
         let heard = server.heard().into_iter().skip(before);

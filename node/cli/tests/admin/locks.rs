@@ -250,7 +250,7 @@ fn a_restored_or_recovered_node_can_start_locked() {
     let survivor = fixture.nodes.remove(0).stop();
     let mut restore = tollbook();
     restore
-        .args(["backup", "restore", "--grants", "keep", "--locked"])
+        .args(["backup", "restore", "--grants", "keep"])
         .arg(&backup)
         .arg("--dir")
         .arg(&restored);

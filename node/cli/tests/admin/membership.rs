@@ -276,7 +276,7 @@ fn ca_rotation_needs_no_restart_and_survives_one() {
     let refused = node.run(&["cluster", "renew-authority"]);
     let said = text(&refused.stderr);
     assert!(said.contains("error[TB-CLUSTER-AUTHORITY]: "), "{said}");
-    assert!(said.contains("node 2 is not responding"), "{said}");
+    assert!(said.contains("node `second` is not responding"), "{said}");
     let second = Node::serve(&node.dir.with_file_name("second"));
     let before = fs::read(node.dir.join("keys/ca.pem")).unwrap();
     let renewed = node.json(&["cluster", "renew-authority"]);
@@ -292,4 +292,49 @@ fn ca_rotation_needs_no_restart_and_survives_one() {
     let status = second.json(&["cluster", "status"]);
     let up = |at: usize| status["nodes"][at]["up"].clone();
     assert_eq!((up(0), up(1)), (json!(true), json!(true)), "{status}");
+}
+
+/// The cluster has admitted the node, whose command was killed before it wrote anything more.
+#[test]
+fn a_killed_join_can_be_repeated_with_the_same_command() {
+    let node = Node::start();
+    let token = node.json(&["cluster", "token"]);
+    let [file, dir] = ["join.token", "second"].map(|name| node.dir.with_file_name(name));
+    fs::write(&file, token["token"].as_str().unwrap()).unwrap();
+    // A folder in place of a file stops the command after the cluster's response.
+    let obstacle = dir.join("keys/ca.pem.new");
+    let mut join = tollbook();
+    join.args(["join", token["peer"].as_str().unwrap()]).args(Node::LISTENERS);
+    join.arg("--token-file").arg(file).arg("--dir").arg(&dir);
+    let pause = |signal| rustix::process::kill_process(node.pid(), signal).unwrap();
+    pause(rustix::process::Signal::STOP);
+    let mut first = join.spawn().unwrap();
+    tollbook_kit::eventually(|| dir.join("keys/node.key").exists().then_some(()));
+    fs::create_dir(&obstacle).unwrap();
+    pause(rustix::process::Signal::CONT);
+    assert!(!first.wait().unwrap().success());
+    fs::remove_dir(obstacle).unwrap();
+
+    let again = join.output().unwrap();
+    assert!(again.status.success(), "{again:?}");
+    let status = Node::serve(&dir).json(&["cluster", "status"]);
+    assert_eq!(status["nodes"].as_array().unwrap().len(), 2, "{status}");
+}
+
+#[test]
+fn calls_stop_when_the_voters_above_their_reserve_are_no_quorum() {
+    let mut nodes = Node::builder().cluster(Node::start(), 3);
+    let reasons = |node: &Node| node.json(&["cluster", "status"])["nodes"][0]["not_ready"].clone();
+    let mut fill = |at: usize| {
+        let mut serve = nodes[at].serve_command();
+        nodes[at].restart_as(serve.env("TOLLBOOK_LIMITS_DISK_RESERVE", "1000TiB"));
+    };
+    fill(1);
+    fill(2);
+    tollbook_kit::eventually(|| (reasons(&nodes[0]) == json!(["quorum_disk_full"])).then_some(()));
+    nodes[0].json(&["lock", "add", "--all", "--reason", "still possible"]);
+    nodes[2].restart();
+    tollbook_kit::eventually(|| {
+        reasons(&nodes[0]).as_array().is_none_or(Vec::is_empty).then_some(())
+    });
 }

@@ -159,7 +159,9 @@ impl Bank {
         let key = format!("--seal-key={}/keys/seal.key", self.node().dir.display());
         let output = restore(&backup, &dir, &["--grants=keep", &key]);
         assert!(output.status.success(), "{output:?}");
-        Node::serve(&dir)
+        let node = Node::serve(&dir);
+        succeed(&node, "lock remove 00000000 --break-glass restored");
+        node
     }
 
     /// Applies the export to an empty cluster. Returns what then counts as managed.

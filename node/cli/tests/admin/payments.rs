@@ -117,14 +117,14 @@ fn a_restore_keeps_marks_and_says_if_it_cannot() {
         ["backup", "lost", "kept"].map(|name| fixture.home.path().join(name));
     fixture.run(&format!("backup create {}", backup.display()), 0);
     assert_has(
-        &text(&restore(&backup, &lost, &["--grants", "keep"]).stderr),
+        &text(&restore(&backup, &lost, &["--grants", "keep", "--accept-loss"]).stderr),
         "marks were not restored (1)",
     );
     let key = fixture.nodes[0].dir.join("keys/seal.key");
     let restored =
         restore(&backup, &kept, &["--grants", "keep", "--seal-key", key.to_str().unwrap()]);
     assert!(restored.status.success(), "{restored:?}");
-    let node = Node::serve(&kept);
+    let node = Node::serve_restored(&kept);
     request_in(&pay(&agent.at(&node), &json!(10)));
     assert_has(&pay(&agent.at(&node), &json!(11)), "ran");
     assert_has(&recheck(&node, &fixture.home.path().join("second")), "1 confirmed");

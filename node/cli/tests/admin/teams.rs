@@ -144,7 +144,7 @@ fn a_restore_keeps_teams_guardrails_roles_and_counters() {
     fixture.run(&format!("backup create {}", backup.display()), 0);
     let restored = restore(&backup, &to, &["--grants", "keep"]);
     assert!(restored.status.success(), "{restored:?}");
-    let node = Node::serve(&to);
+    let node = Node::serve_restored(&to);
     for list in ["team", "guardrail"] {
         assert_eq!(node.json(&[list, "list"]), fixture.json(&format!("{list} list")));
     }

@@ -79,7 +79,10 @@ pub enum ClientError {
     #[error("the node in `{dir}` is not running; start it with `tollbook serve --dir {dir}`")]
     NotRunning { dir: String },
     /// The node has not joined its cluster yet, so it has no admin listener.
-    #[error("the node in `{dir}` has not joined its cluster yet; its process log says why")]
+    #[error(
+        "the node in `{dir}` has not joined its cluster yet; its process log says why, or else \
+         repeat `tollbook join`"
+    )]
     NotJoined { dir: String },
     /// An address was given, but no token.
     #[error(

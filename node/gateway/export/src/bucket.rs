@@ -9,6 +9,7 @@ mod listing;
 mod refusal;
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
@@ -18,7 +19,7 @@ use rustls_pki_types::CertificateDer;
 use url::Url;
 
 use tollbook_archive::{
-    ArchiveError, ObjectContent, ObjectFault, ObjectStore, ObjectVersion, StoreUse,
+    ArchiveError, ObjectContent, ObjectFault, ObjectStore, ObjectVersion, Overwriting, StoreUse,
 };
 use tollbook_base::clock::Clock;
 
@@ -32,6 +33,8 @@ const LOCK_MODE: &str = "x-amz-object-lock-mode";
 const LOCKED_UNTIL: &str = "x-amz-object-lock-retain-until-date";
 /// The store's clock may be this far behind, so it may still enforce a lock that has ended.
 const CLOCK_SKEW_MAX: Duration = Duration::from_mins(15);
+/// The key of the object with which a node finds out whether `If-None-Match` works.
+const PROBE: &str = "probe";
 
 /// What all buckets of a node share.
 #[derive(Clone, Debug)]
@@ -74,6 +77,8 @@ pub struct BucketStore {
     /// Empty, or ends with `/`.
     prefix: String,
     access: BucketAccess,
+    /// The probe has shown that the bucket ignores `If-None-Match`.
+    overwrites: AtomicBool,
 }
 
 /// Splits `https://HOST/BUCKET[/PREFIX]` into the endpoint, the bucket's name and the prefix.
@@ -102,7 +107,8 @@ impl BucketStore {
     pub fn new(url: &str, access: BucketAccess) -> Result<Self, ArchiveError> {
         let invalid = || ArchiveError::Store("the bucket's URL is not valid".to_owned());
         let (endpoint, name, prefix) = split_bucket_url(url).ok_or_else(invalid)?;
-        Ok(Self { client: BucketClient::new(endpoint, name, &access)?, prefix, access })
+        let client = BucketClient::new(endpoint, name, &access)?;
+        Ok(Self { client, prefix, access, overwrites: AtomicBool::new(false) })
     }
 
     fn list(&self, prefix: &str) -> Result<BucketListing, ArchiveError> {
@@ -131,6 +137,40 @@ impl BucketStore {
         }
     }
 
+    /// The versions of one key, without delete markers.
+    fn contents(&self, key: &str) -> Result<Vec<ObjectVersion>, ArchiveError> {
+        let mut versions = self.list(key)?.versions;
+        versions.retain(|it| it.key == key && !it.is_delete_marker);
+        Ok(versions)
+    }
+
+    /// Returns false if the bucket refuses the object because its key exists.
+    fn put(&self, key: &str, bytes: &[u8], lock: Option<Duration>) -> Result<bool, ArchiveError> {
+        // Object Lock requires a checksum, and every S3-compatible store knows this one.
+        let mut headers = vec![
+            ("content-md5", Base64::encode_string(&Md5::digest(bytes))),
+            ("if-none-match", "*".to_owned()),
+        ];
+        if let Some(period) = lock {
+            headers.extend(self.lock_headers(period)?);
+        }
+        let BucketAccess { encryption, kms_key, .. } = &self.access;
+        headers.extend(encryption.clone().map(|it| ("x-amz-server-side-encryption", it)));
+        let kms_key = kms_key.clone();
+        headers.extend(kms_key.map(|it| ("x-amz-server-side-encryption-aws-kms-key-id", it)));
+        let response = self.client.send(&BucketRequest {
+            method: Method::PUT,
+            key: format!("{}{key}", self.prefix),
+            headers,
+            body: bytes,
+            ..BucketRequest::default()
+        })?;
+        if response.status == StatusCode::PRECONDITION_FAILED {
+            return Ok(false);
+        }
+        self.client.accepted(response, "PutObject").map(|_| true)
+    }
+
     fn of_version(&self, method: Method, object: &ObjectVersion) -> BucketRequest<'static> {
         BucketRequest {
             method,
@@ -142,6 +182,11 @@ impl BucketStore {
 
     fn lock_headers(&self, period: Duration) -> Result<[(&'static str, String); 2], ArchiveError> {
         let seconds = (self.access.clock.wall().0 / 1_000_000).saturating_add(period.as_secs() + 1);
+        // Ceph 16, which the probe finds out, stores the end in 32 bits, and reports no overflow.
+        if self.overwrites.load(Ordering::Relaxed) && seconds > u64::from(u32::MAX) {
+            let why = "may lose a lock that ends after 2106-02-07; shorten `archive.lock_period`";
+            return Err(self.client.error(why));
+        }
         let until =
             i64::try_from(seconds).ok().and_then(|it| jiff::Timestamp::from_second(it).ok());
         let until = until.ok_or_else(|| self.client.error("cannot lock objects for so long"))?;
@@ -192,35 +237,31 @@ impl ObjectStore for BucketStore {
         }
     }
 
+    /// Two versions of the probe are the answer for every later leader.
+    fn probe(&self) -> Result<Overwriting, ArchiveError> {
+        let mut versions = self.contents(PROBE)?.len();
+        while versions < 2 && self.put(PROBE, PROBE.as_bytes(), None)? {
+            versions += 1;
+        }
+        let overwrites = versions >= 2;
+        self.overwrites.store(overwrites, Ordering::Relaxed);
+        Ok(if overwrites { Overwriting::Accepted } else { Overwriting::Refused })
+    }
+
     fn create(
         &self,
         key: &str,
         bytes: &[u8],
         lock: Option<Duration>,
     ) -> Result<bool, ArchiveError> {
-        // Object Lock requires a checksum, and every S3-compatible store knows this one.
-        let mut headers = vec![
-            ("content-md5", Base64::encode_string(&Md5::digest(bytes))),
-            ("if-none-match", "*".to_owned()),
-        ];
-        if let Some(period) = lock {
-            headers.extend(self.lock_headers(period)?);
+        if !self.overwrites.load(Ordering::Relaxed) {
+            return self.put(key, bytes, lock);
         }
-        let BucketAccess { encryption, kms_key, .. } = &self.access;
-        headers.extend(encryption.clone().map(|it| ("x-amz-server-side-encryption", it)));
-        let kms_key = kms_key.clone();
-        headers.extend(kms_key.map(|it| ("x-amz-server-side-encryption-aws-kms-key-id", it)));
-        let response = self.client.send(&BucketRequest {
-            method: Method::PUT,
-            key: format!("{}{key}", self.prefix),
-            headers,
-            body: bytes,
-            ..BucketRequest::default()
-        })?;
-        if response.status == StatusCode::PRECONDITION_FAILED {
-            return Ok(false);
-        }
-        self.client.accepted(response, "PutObject").map(|_| true)
+        // Readers take the first version. If that may be another writer's, the caller must not go
+        // on from the end of its own, or the next part would leave a gap or an overlap.
+        Ok(self.contents(key)?.is_empty()
+            && self.put(key, bytes, lock)?
+            && self.contents(key)?.len() <= 1)
     }
 
     fn read(&self, object: &ObjectVersion, bytes_max: u64) -> Result<ObjectContent, ArchiveError> {

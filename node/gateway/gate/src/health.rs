@@ -45,6 +45,10 @@ pub struct Health {
     pub(crate) cut: CancellationToken,
     /// Free disk space is below the reserve.
     disk_low: AtomicBool,
+    /// The voters that respond and are above their reserves are no quorum.
+    quorum_disk_low: AtomicBool,
+    /// The node does not listen for calls yet.
+    starting: AtomicBool,
     /// The node stopped itself after an error.
     failed: AtomicBool,
     /// The node accepts no new calls, but keeps running.
@@ -80,6 +84,8 @@ impl Health {
             cut: CancellationToken::new(),
             list_failures: Mutex::default(),
             disk_low: AtomicBool::new(false),
+            quorum_disk_low: AtomicBool::new(false),
+            starting: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             policy_broken: AtomicBool::new(false),
@@ -142,11 +148,11 @@ impl Health {
         }
     }
 
-    /// Fails if nothing may be recorded: the node is stopping, the disk is nearly full, or the wall
-    /// clock has jumped relative to the Raft log's timestamps.
+    /// Fails if nothing may be recorded: the node is stopping, its disk or too many others are
+    /// nearly full, or the wall clock has jumped relative to the Raft log's timestamps.
     pub(crate) fn check_writable(&self) -> Result<(), Refusal> {
         self.check_open()?;
-        if self.disk_low.load(Ordering::Relaxed) {
+        if self.is_disk_low() || self.quorum_disk_low.load(Ordering::Relaxed) {
             return Err(Refusal::DiskFull);
         }
         if self.stamps.has_jumped() { Err(Refusal::ClockJumped) } else { Ok(()) }
@@ -216,6 +222,23 @@ impl Health {
         }
     }
 
+    /// Notes whether every quorum has a voter whose disk is nearly full.
+    pub fn set_quorum_disk_low(&self, low: bool) {
+        match (self.quorum_disk_low.swap(low, Ordering::Relaxed), low) {
+            (false, true) => tracing::warn!(
+                "the disks of too many voters are nearly full; calls are rejected until space is \
+                 freed there"
+            ),
+            (true, false) => tracing::info!("a quorum has free space again"),
+            (false, false) | (true, true) => {}
+        }
+    }
+
+    /// Sets whether the node has still to begin listening for calls.
+    pub fn set_starting(&self, starting: bool) {
+        self.starting.store(starting, Ordering::Relaxed);
+    }
+
     /// Stops serving after a fatal error.
     pub fn fail(&self, error: &dyn std::error::Error) {
         tracing::error!(%error, "the node stops serving");
@@ -234,11 +257,16 @@ impl Health {
         if self.failed.load(Ordering::Relaxed) {
             reasons.push("failed");
         }
+        if self.starting.load(Ordering::Relaxed) {
+            reasons.push("starting");
+        }
         if self.check_open().is_err() {
             reasons.push("draining");
         }
         if self.disk_low.load(Ordering::Relaxed) {
             reasons.push("disk_full");
+        } else if self.quorum_disk_low.load(Ordering::Relaxed) {
+            reasons.push("quorum_disk_full");
         }
         if self.stamps.has_jumped() {
             reasons.push("clock");

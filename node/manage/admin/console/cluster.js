@@ -12,6 +12,7 @@ const REASONS = {
   disk_full: "disk nearly full",
   clock: "clock jumped",
   no_quorum: "no quorum",
+  quorum_disk_full: "disks of other voters full",
   learner: "learner, not yet a voter",
   catching_up: "catching up with the leader",
   policy: "cannot compile a policy",

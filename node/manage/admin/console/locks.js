@@ -1,7 +1,7 @@
 // The Locks page, and the dialog that places a lock from any page.
 
 import { dialogButton, flags, refresh } from "./actions.js";
-import { api, may, path } from "./api.js";
+import { api, centralApi, may, path } from "./api.js";
 import { address, box, checkbox, choice, field, foreign, line, span, time } from "./dom.js";
 import { panel, title } from "./layout.js";
 import { paged, pageOf } from "./paging.js";
@@ -12,7 +12,7 @@ import { dataTable } from "./table.js";
  * @typedef {[string, Selectors & {all?: true, unlisted?: boolean}]} Target */
 
 /** @type {Record<string, string>} */
-const SOURCES = { policy: "Automatic lock", recovery: "Restore or recovery" };
+const SOURCES = { policy: "Automatic lock", recovery: "Restore, recovery or rollback" };
 
 /** @type {Page} */
 export async function page({ query, me }) {
@@ -49,7 +49,34 @@ export async function page({ query, me }) {
       lockButton(me, [], "Add lock", "primary"),
     ),
     panel(paged("locks", query, found, table)),
+    await lostMarks(me),
   ];
+}
+
+/** Lost marks stop calls as locks do, and are reviewed with them after a restore.
+ * @type {(me: Viewer) => Promise<Child>} */
+async function lostMarks(me) {
+  const marks = await centralApi("lost-marks", []);
+  /** @type {(name: string) => Child} */
+  const reset = (name) =>
+    dialogButton("Reset", "danger", () => ({
+      title: ["Reset the lost marks ", foreign(name), "?"],
+      about: line("Their rules pass calls again. Calls from before the restore can be repeated."),
+      label: "Reset marks",
+      words: () => ["policy", "reset-mark", name],
+      run: () =>
+        api(path("lost-marks", name), { method: "DELETE" }).then(() => refresh("Marks reset.")),
+    }));
+  const table = dataTable(
+    marks,
+    [
+      ["Lost marks", ({ name }) => name],
+      ["Their rules deny until", ({ until }) => until, ({ until }) => time(until)],
+      ["", () => null, ({ name }) => may(me, "administrator") && reset(name)],
+    ],
+    "No marks are lost.",
+  );
+  return marks.length > 0 && panel(table);
 }
 
 /** @type {(lock: Api["LockInfo"]) => Child} */
@@ -73,7 +100,10 @@ function changeButtons(lock) {
     })),
     dialogButton("Remove", "danger", () => ({
       title: ["Remove the lock on ", foreign(target), "?"],
-      about: line("Policies decide these calls again, unless another lock stops them."),
+      about: [
+        lock.source === "recovery" && line("Reason: ", foreign(lock.reason)),
+        line("Policies decide these calls again, unless another lock stops them."),
+      ],
       label: "Remove lock",
       words: () => ["lock", "remove", id],
       run: () => api(path("locks", id), { method: "DELETE" }).then(() => refresh("Lock removed.")),

@@ -4,6 +4,7 @@ mod approvers;
 pub(crate) mod describe;
 pub(crate) mod drafts;
 pub(crate) mod handlers;
+mod marks;
 pub(crate) mod operations;
 pub(crate) mod plan;
 pub(crate) mod shadows;
@@ -34,6 +35,11 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::PolicyApplied>()
         .responds::<api::PolicyApplied>(StatusCode::ACCEPTED)
         .for_teams(),
+        get("lost-marks", Read, marks::list, "List the marks that a restore has lost")
+            .returns::<Vec<api::LostMark>>(),
+        delete("lost-marks/{name}", Administer, marks::reset, "Let the rules on a lost mark pass")
+            .returns::<api::LostMark>()
+            .may_wait(),
         delete("policies/{name}", Administer, handlers::remove, "Remove a policy")
             .returns::<api::Policy>()
             .for_teams(),

@@ -6,6 +6,7 @@ pub mod eviction;
 pub mod payload_expiry;
 pub mod pruning;
 pub mod retention;
+pub mod rollback;
 pub mod summaries;
 pub mod user_import;
 

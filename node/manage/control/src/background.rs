@@ -23,15 +23,24 @@ pub async fn run<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
-    let (done, result) = oneshot::channel();
-    std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+    run_promptly(name, || {
         // On Linux each thread has a priority of its own.
         if let Err(error) =
             rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOWEST)
         {
             tracing::debug!(%error, "cannot lower a thread's priority");
         }
-        drop(done.send(work()));
-    })?;
+        work()
+    })
+    .await
+}
+
+/// Runs `work` on a new thread of the usual priority, which a stopping node does not wait for.
+pub(crate) async fn run_promptly<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let (done, result) = oneshot::channel();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || drop(done.send(work())))?;
     result.await.map_err(io::Error::other)
 }

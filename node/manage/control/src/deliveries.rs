@@ -32,6 +32,9 @@ pub(crate) struct UploadProgress {
     pub(crate) has_completed: bool,
     /// Why the last upload failed.
     pub(crate) error: Option<String>,
+    /// Whether the bucket ignores `If-None-Match`.
+    #[serde(default)]
+    pub(crate) may_overwrite: bool,
 }
 
 /// A node's last delivery to a destination, or its last test of it.

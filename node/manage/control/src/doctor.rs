@@ -61,6 +61,7 @@ pub async fn thorough(probe: &NodeStatusProbe, mut known: NodeFindings) -> Vec<D
         finding.level = DiagnosisLevel::Error;
     }
     found.extend(expiry::check(&probe.gateway));
+    found.extend(cluster::check_store(&known.reports));
     found.extend(log_key);
     let failed = "the checks of files and disk failed; see the process log";
     for one in local.unwrap_or_else(|_panicked| vec![Diagnosis::error("node", failed)]) {

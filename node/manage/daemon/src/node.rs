@@ -26,7 +26,7 @@ use tollbook_control::archive::ArchiveHandle;
 use tollbook_control::audit_log::{
     AuditLog, checkpoint, payload_expiry, pruning, retention, summaries, user_import,
 };
-use tollbook_control::audit_log::{archiving, eviction};
+use tollbook_control::audit_log::{archiving, eviction, rollback};
 use tollbook_control::certificates::Certificates;
 use tollbook_control::cluster::joining::{self, JoinService};
 use tollbook_control::cluster::rpc::PeerHandlerRegistry;
@@ -179,6 +179,7 @@ impl ServingNode {
         let threads = CallThreads::start().map_err(NodeError::Threads)?;
         let (gateway, broker, receivers) =
             gateway(&cluster, kept, &stamps, keys, own_ports, &threads);
+        gateway.health.set_starting(true);
         let reloader = Reloader::new(identity, gateway, certificates, data_at);
         let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
         let (node, background) = (Arc::new(node), TaskTracker::new());
@@ -188,8 +189,12 @@ impl ServingNode {
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
         // A seal plugin can take seconds, and the first call may need a credential.
-        vault::unseal(&node.vault, &node.gateway).await;
+        tokio::join!(
+            vault::unseal(&node.vault, &node.gateway),
+            rollback::check_at_start(&node.audit_log)
+        );
         take_calls(&node.gateway, listeners, (&node.cluster, &start), &background, &threads)?;
+        node.gateway.health.set_starting(false);
         let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
         node.look_after(&stamps, &background);
         watchers::raise_version(&node.gateway).await;
@@ -267,7 +272,7 @@ impl Node {
             ended: CancellationToken::new(),
         });
         asks.bind(status::ASK, status::hook(Arc::clone(&probe)));
-        asks.bind(ca_rotation::ASK, ca_rotation::hook(Arc::clone(&identity)));
+        asks.bind(ca_rotation::ASK, ca_rotation::hook(Arc::clone(&probe)));
         asks.bind(vault::ASK, vault::hook(Arc::clone(&vault)));
         asks.bind(session_routing::ASK, session_routing::answers(Arc::clone(&gateway)));
         asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
@@ -402,7 +407,8 @@ impl Node {
         background.spawn(watchers::watch_cluster_version(gateway()));
         background.spawn(watchers::settle(gateway()));
         background.spawn(watchers::watch_disk(identity(), gateway()));
-        background.spawn(watchers::watch_leader(Arc::clone(&self.probe)));
+        background.spawn(watchers::watch_members(Arc::clone(&self.probe)));
+        background.spawn(ca_rotation::finish_interrupted(Arc::clone(&self.probe)));
         background.spawn(Arc::clone(&self.reloader).watch_certificate());
         let members = self.cluster.members().clone();
         background.spawn(membership::promote_self(identity(), members.clone(), stopping()));

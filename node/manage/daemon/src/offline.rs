@@ -4,3 +4,6 @@ pub mod backup;
 pub mod local_store;
 pub mod replay;
 pub mod restore;
+
+/// The actor of the changes that a restore or a replay makes.
+const ACTOR: &str = "restore";

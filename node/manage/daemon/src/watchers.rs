@@ -1,5 +1,6 @@
 //! Background tasks that watch the node's cluster membership, clock and disk until it stops.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,15 +15,36 @@ use tollbook_state::command::{Command, Micros};
 /// The polling interval of each watcher.
 const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Asks the leader for its applied index once a second.
-pub(crate) async fn watch_leader(probe: Arc<NodeStatusProbe>) {
+/// Asks the other members once a second how far they are, and whether their disks have room. That
+/// also shows whether each reaches each other one.
+pub(crate) async fn watch_members(probe: Arc<NodeStatusProbe>) {
+    let health = &probe.gateway.health;
+    // A slow response must not change a member's standing, so its last one counts while it is up.
+    let mut is_disk_low = BTreeMap::new();
     loop {
-        let applied = probe.ask_leader().await;
-        probe.gateway.health.set_leader_applied(applied.unwrap_or(0));
-        if probe.gateway.health.stops_within(WATCHER_CHECK_EVERY).await {
+        let Some(pulses) = health.stopping.run_until_cancelled(probe.ask_pulses()).await else {
+            return;
+        };
+        let status = probe.cluster.status();
+        let leader = status.leader.and_then(|leader| pulses.get(&leader));
+        health.set_leader_applied(leader.map_or(0, |leader| leader.applied));
+        is_disk_low.retain(|id, _| status.members.get(id).is_some_and(Member::is_up));
+        is_disk_low.extend(pulses.iter().map(|(id, pulse)| (*id, pulse.is_disk_low)));
+        is_disk_low.insert(status.node, health.is_disk_low());
+        let voters = status.members.iter().filter(|(_, member)| member.voter);
+        let disks = Vec::from_iter(voters.map(|(id, _)| is_disk_low.get(id).copied()));
+        health.set_quorum_disk_low(needs_a_reserve(&disks));
+        if health.stops_within(WATCHER_CHECK_EVERY).await {
             return;
         }
     }
+}
+
+/// Whether every quorum has a voter that is below its reserve. Each voter's disk is low, has room,
+/// or is unknown because the voter is down.
+fn needs_a_reserve(is_disk_low: &[Option<bool>]) -> bool {
+    let with_room = is_disk_low.iter().filter(|is_low| **is_low == Some(false)).count();
+    is_disk_low.contains(&Some(true)) && with_room <= is_disk_low.len() / 2
 }
 
 /// Accepts the machine's clock again once it has been steady for a while after a jump. The leader,

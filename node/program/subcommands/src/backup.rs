@@ -8,6 +8,7 @@ pub(crate) mod archive;
 pub(crate) mod log_copy;
 mod payloads;
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
@@ -16,15 +17,17 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 
 use tollbook_api::BackupParts;
+use tollbook_audit::continuity::Continuity;
 use tollbook_audit::dir::{
-    PruneError, TileWriter, prune, segments, sync_parents, sync_tree_and_files,
+    PruneError, TileWriter, entry_in_the_way, prune, read_checkpoint, segments, sync_parents,
+    sync_tree_and_files,
 };
 use tollbook_audit::frame::{FrameHeader, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::layout;
 use tollbook_audit::note::{Checkpoint, Note};
 use tollbook_control::dir::{DirError, write_atomically};
 use tollbook_daemon::offline::backup::{
-    Backup, BackupError, STATE, StateFile, check, io_error, segment_path,
+    Backup, BackupError, STATE, StateFile, check, io_error, open_backup, segment_path,
 };
 use tollbook_state::State;
 
@@ -101,33 +104,27 @@ fn lock(root: &Path) -> Result<File, BackupError> {
 }
 
 fn look(root: &Path) -> Result<ExistingBackup, CreateError> {
-    let entries = match fs::read_dir(root) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(ExistingBackup::Nothing);
-        }
-        entries => entries.map_err(|source| io_error(root, source))?,
+    let find = |is_own: &dyn Fn(&str) -> bool| {
+        entry_in_the_way(root, is_own).map_err(|source| io_error(root, source))
     };
-    let (mut is_empty, mut has_state) = (true, false);
-    for entry in entries {
-        let name = entry.map_err(|source| io_error(root, source))?.file_name();
-        let name = name.to_string_lossy();
-        let of_backup = name.strip_suffix(".new").unwrap_or(&name);
-        if ![STATE, layout::TRUST, LOG].contains(&of_backup) {
-            return Err(not_empty(root).into());
-        }
-        is_empty = false;
-        has_state |= name == STATE;
+    let is_of_backup = |name: &str| {
+        [STATE, layout::TRUST, LOG].contains(&name.strip_suffix(".new").unwrap_or(name))
+    };
+    if let Some(entry) = find(&is_of_backup)? {
+        return Err(not_empty(root, entry).into());
     }
-    match (is_empty, has_state) {
-        (true, _) => Ok(ExistingBackup::Nothing),
-        (false, true) => Ok(ExistingBackup::Earlier(Box::new(StateFile::open(&root.join(STATE))?))),
-        (false, false) => Ok(ExistingBackup::Unfinished),
-    }
+    let state = root.join(STATE);
+    Ok(if find(&|_| false)?.is_none() {
+        ExistingBackup::Nothing
+    } else if state.try_exists().map_err(|source| io_error(&state, source))? {
+        ExistingBackup::Earlier(Box::new(StateFile::open(&state)?))
+    } else {
+        ExistingBackup::Unfinished
+    })
 }
 
-fn not_empty(root: &Path) -> BackupError {
-    let path = root.to_owned();
-    DirError::NotEmpty { path }.into()
+fn not_empty(root: &Path, entry: OsString) -> BackupError {
+    DirError::NotEmpty { path: root.to_owned(), entry }.into()
 }
 
 /// A consistent set: a state, its checkpoint, and the list of segments that cover both.
@@ -186,10 +183,7 @@ fn fetch(
     let head = file.state.head().ok_or(BackupError::Short)?;
     if let Some(known) = earlier.and_then(|earlier| earlier.state.head()) {
         if known.log_id() != head.log_id() {
-            return Err(not_empty(root).into());
-        }
-        if known.size() > head.size() {
-            return Err(BackupError::Short.into());
+            return Err(not_empty(root, STATE.into()).into());
         }
         // New segments behind a gap would make the earlier backup unusable too.
         if parts.segments.first().is_some_and(|first| *first > known.size()) {
@@ -198,6 +192,15 @@ fn fetch(
     }
     let signed = parts.checkpoint.as_deref().map(size_of_note).transpose()?;
     let end = head.size().max(signed.unwrap_or(0));
+    let extend = || extend_last_segment(client, root, &parts.segments, end);
+    let continuity = match read_checkpoint(&root.join(LOG).join(layout::CHECKPOINT)) {
+        Ok((_, earlier)) => Continuity::of(head.size(), &earlier, extend)?,
+        Err(_) if extend()? => Continuity::Continues,
+        Err(_) => Continuity::Forked,
+    };
+    if continuity != Continuity::Continues {
+        return Err(not_continued(root, continuity, earlier.is_some(), &mut tell).into());
+    }
     copy_segments(client, root, &parts.segments, end, &mut tell)?;
     // A crash before this point leaves the earlier backup, whose state does not refer to the new
     // segments.
@@ -222,6 +225,21 @@ fn fetch(
     Ok(backup)
 }
 
+/// Only a backup that verifies shows that the node is at fault.
+fn not_continued(
+    root: &Path,
+    continuity: Continuity,
+    is_complete: bool,
+    tell: &mut impl FnMut(&str),
+) -> BackupError {
+    if !is_complete {
+        return not_empty(root, LOG.into());
+    }
+    tell("the node's audit log does not continue the backup's; verifying the backup");
+    let how = if continuity == Continuity::Behind { "lacks" } else { "contradicts" };
+    open_backup(root, None).err().unwrap_or(BackupError::NodeLostRecords { how })
+}
+
 /// Deletes the segments below `first`.
 fn prune_segments(root: &Path, first: u64) -> Result<(), BackupError> {
     let folder = root.join(LOG).join(layout::SEGMENTS);
@@ -238,8 +256,27 @@ fn prune_segments(root: &Path, first: u64) -> Result<(), BackupError> {
     })
 }
 
-/// Copies the missing segments, and the newest existing one, which may have grown. On return the
-/// copy has `end` records and is durable.
+/// Copies what the backup's last segment has gained. Returns false, and changes nothing, unless the
+/// node's log begins with the backup's.
+fn extend_last_segment(
+    client: &AdminClient,
+    root: &Path,
+    wanted: &[u64],
+    end: u64,
+) -> Result<bool, CreateError> {
+    let held = segments(root).map_err(|source| io_error(root, source))?;
+    let Some(last) = held.last().filter(|last| wanted.first().is_some_and(|it| it <= last)) else {
+        // The node has pruned it. Verifying the next one checks their link.
+        return Ok(true);
+    };
+    if *last >= end || !wanted.contains(last) {
+        return Ok(false);
+    }
+    let is_open = wanted.iter().all(|first| first <= last || *first >= end);
+    fetch_segment(client, root, *last, is_open.then_some(end))
+}
+
+/// Copies the missing segments. On return the copy has `end` records and is durable.
 fn copy_segments(
     client: &AdminClient,
     root: &Path,
@@ -250,8 +287,7 @@ fn copy_segments(
     let open = wanted.iter().rfind(|first| **first < end);
     let open = *open.ok_or(BackupError::Short)?;
     let held = segments(root).map_err(|source| io_error(root, source))?;
-    let whole = held.split_last().map_or(&[][..], |(_, whole)| whole);
-    let is_new = |first: &&u64| **first <= open && whole.binary_search(first).is_err();
+    let is_new = |first: &&u64| **first <= open && held.binary_search(first).is_err();
     let new: Vec<u64> = wanted.iter().filter(is_new).copied().collect();
     for (done, first) in new.iter().enumerate() {
         tell(&format!("segment {} of {}", done + 1, new.len()));
@@ -319,13 +355,13 @@ fn keep_note(root: &Path, text: &str) -> Result<(), BackupError> {
 }
 
 /// Downloads a segment, truncates it where the log has `end` records, and renames it into place
-/// once it is complete. The earlier backup's copy must be a prefix of it.
+/// once it is complete. Returns false if the earlier backup's copy is no prefix of it.
 fn fetch_segment(
     client: &AdminClient,
     root: &Path,
     first: u64,
     end: Option<u64>,
-) -> Result<(), CreateError> {
+) -> Result<bool, CreateError> {
     let path = segment_path(root, first);
     let unfinished = path.with_extension(UNFINISHED);
     let mut options = OpenOptions::new();
@@ -344,17 +380,11 @@ fn fetch_segment(
     }
     let placed = file.sync_all().and_then(|()| {
         if !begins_with(&unfinished, &path)? {
-            return Ok(false);
+            return fs::remove_file(&unfinished).map(|()| false);
         }
         fs::rename(&unfinished, &path).map(|()| true)
     });
-    match placed.map_err(|source| io_error(&path, source))? {
-        true => Ok(()),
-        false => Err(BackupError::StateDiffers {
-            what: format!("segment {first} differs from the one in the earlier backup"),
-        }
-        .into()),
-    }
+    Ok(placed.map_err(|source| io_error(&path, source))?)
 }
 
 /// The segment's length in bytes up to the frame that brings the log to `end` records. `None` if

@@ -49,6 +49,7 @@ mod out;
 mod overview;
 mod policy;
 mod recover;
+mod replayed;
 mod role;
 mod run;
 mod sandbox;

@@ -291,7 +291,7 @@ pub(crate) async fn start_node(
     start: StartOptions,
 ) -> Result<ServingNode, DevGatewayError> {
     // Initialize only a missing or empty directory, so that a damaged one reports its error.
-    let is_new = std::fs::read_dir(dir).map_or(true, |mut found| found.next().is_none());
+    let is_new = !matches!(tollbook_audit::dir::entry_in_the_way(dir, |_| false), Ok(Some(_)));
     let dir = if is_new { Dir::init(dir, &config(port))? } else { Dir::open(dir)? };
     let mut listen = dir.config()?.listen;
     if port != 0 {

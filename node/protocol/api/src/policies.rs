@@ -125,3 +125,12 @@ impl From<&tollbook_policy::Finding> for Finding {
         }
     }
 }
+
+/// A mark that a restore or a recovery has lost. The rules that test it deny.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LostMark {
+    /// Its name in the policies.
+    pub name: String,
+    /// When the last lost mark would have expired, and the rules work again by themselves.
+    pub until: String,
+}

@@ -17,6 +17,7 @@ use crate::error::ArchiveError;
 use crate::keys::{DAY, KeyStore};
 use crate::layout::COMPRESSED;
 use crate::store::StoreUse;
+use crate::writer::KeyWriter;
 
 /// How many bytes of rows are read at once.
 const PAGE_BYTES: usize = 256 << 10;
@@ -158,9 +159,9 @@ impl DayKeyWriter {
 
 impl DayKeyChanges {
     /// Stores the new day keys, and deletes the erased ones.
-    pub fn store(&self, keys: &KeyStore) -> Result<(), ArchiveError> {
-        keys.store().check(StoreUse::Erasable)?;
-        if keys.has_newer_rows(self.size) {
+    pub fn store(&self, keys: &KeyWriter) -> Result<(), ArchiveError> {
+        keys.listed().store().check(StoreUse::Erasable)?;
+        if keys.listed().has_newer_rows(self.size) {
             return Err(ArchiveError::OtherWriter);
         }
         for (name, rows) in &self.new_objects {

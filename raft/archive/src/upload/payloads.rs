@@ -13,6 +13,7 @@ use crate::compression::compress_into;
 use crate::error::ArchiveError;
 use crate::layout::{ArchivedFile, FileKind, PART_BYTES_MAX};
 use crate::required::time_of;
+use crate::writer::ArchiveWriter;
 
 /// For how many uploads a damaged payload is left to the node's repair. A part is written once, so
 /// a hole in it is permanent.
@@ -48,7 +49,7 @@ impl Archive {
 
 /// The bytes of one payload file that follow the position, and are not uploaded yet.
 struct PendingPayloads<'a> {
-    archive: &'a Archive,
+    writer: &'a ArchiveWriter,
     source: &'a UploadSource<'a>,
     at: PayloadPosition,
     bytes: Vec<u8>,
@@ -87,10 +88,10 @@ impl PendingPayloads<'_> {
                 return Err(ArchiveError::Stopped);
             }
             let length = self.bytes.len().min(usize::try_from(PART_BYTES_MAX).unwrap_or(0));
-            let key =
-                ArchivedFile::Payloads(self.at.file).part_key(&self.archive.log, self.at.offset);
+            let log = &self.writer.archive().log;
+            let key = ArchivedFile::Payloads(self.at.file).part_key(log, self.at.offset);
             compress_into(self.bytes.get(..length).unwrap_or_default(), &mut self.compressed)?;
-            if !self.archive.store.create(&key, &self.compressed, Some(self.lock()?))? {
+            if !self.writer.create_locked(&key, &self.compressed, self.lock()?)? {
                 return Err(ArchiveError::OtherWriter);
             }
             self.bytes.drain(..length);
@@ -121,16 +122,16 @@ impl Uploader {
         &mut self,
         source: &UploadSource<'_>,
     ) -> Result<Option<u64>, ArchiveError> {
-        let at = self.payloads.map_or_else(|| self.archive.payload_position(), Ok)?;
+        let at = self.payloads.map_or_else(|| self.writer.archive().payload_position(), Ok)?;
         let PartBuffers { bytes, compressed } = std::mem::take(&mut self.payload_buffers);
         let mut pending =
-            PendingPayloads { archive: &self.archive, source, at, bytes, compressed, newest: 0 };
+            PendingPayloads { writer: &self.writer, source, at, bytes, compressed, newest: 0 };
         let local = dir::segments(source.data).map_err(ArchiveError::at(source.data))?;
         let from = at.record.max(expired_before(source.data));
         let from = from.max(local.first().copied().unwrap_or(0));
         let (mut files, mut next, mut damaged) = (PayloadFiles::open(source.data), from, None);
         let mut records = open_records(source, from)?;
-        while next < self.size() {
+        while next < self.writer.size() {
             let record = records.next().and_then(Result::ok);
             let (index, record) = record.ok_or(ArchiveError::LocalRecord(next))?;
             if let Some(payload) = reference_in(&record).filter(|it| !pending.has(it)) {
@@ -167,7 +168,8 @@ impl Uploader {
             return Ok(());
         };
         let local = payload_files(source.data).unwrap_or_default();
-        let files = self.archive.files(FileKind::Payloads)?;
+        let archive = self.writer.archive();
+        let files = archive.files(FileKind::Payloads)?;
         for (position, file) in files.iter().enumerate() {
             // A file's records end where the next file's begin. The node deletes the last file
             // when all of it has expired.
@@ -178,8 +180,8 @@ impl Uploader {
             if !has_expired {
                 return Ok(());
             }
-            for part in self.archive.parts(ArchivedFile::Payloads(*file))?.iter().rev() {
-                if !(source.goes_on)() || !self.archive.store.delete(&part.object)? {
+            for part in archive.parts(ArchivedFile::Payloads(*file))?.iter().rev() {
+                if !(source.goes_on)() || !self.writer.delete(&part.object.key)? {
                     return Ok(());
                 }
                 if *file == at.file {

@@ -8,13 +8,13 @@ use tollbook_audit::Head;
 use tollbook_state::{ArchivePlace, ChangedRows, RowId, State, codec};
 
 use super::shards::{ShardChanges, ShardIndex, ShardSource};
-use crate::archive::Archive;
 use crate::compression::compress;
 use crate::error::ArchiveError;
 use crate::keys::KeyStore;
 use crate::layout::{CHANGES_BYTES_MAX, OBJECT_BYTES_MAX};
 use crate::parallel::{FETCHED_AT_ONCE, fetch_each};
 use crate::points::{ContentId, PointHeader, PointId};
+use crate::writer::{ArchiveWriter, KeyWriter};
 
 /// A restore fetches every point of a chain. This is a day of uploads at the default interval.
 const CHAIN_POINTS_MAX: u32 = 2880;
@@ -136,8 +136,8 @@ impl PointWriter {
     /// with this `query`, and return its index.
     pub fn store(
         &mut self,
-        archive: &Archive,
-        keys: &KeyStore,
+        writer: &ArchiveWriter,
+        keys: &KeyWriter,
         record: impl FnOnce(String) -> Result<u64, ArchiveError>,
     ) -> Result<(), ArchiveError> {
         let Some(point) = &mut self.pending else {
@@ -150,7 +150,7 @@ impl PointWriter {
             fetch_each(some, FETCHED_AT_ONCE, put).try_for_each(|(_, stored)| stored)?;
             point.shards.truncate(first);
         }
-        archive.create(&point.id.key(&archive.log), &point.object)?;
+        writer.create(&point.id.key(&writer.archive().log), &point.object)?;
         // A crash here leaves objects that no record names. Readers ignore them, and the next
         // leader deletes the shards.
         self.recorded_at = Some(record(point.id.query(point.previous))?);
@@ -159,7 +159,7 @@ impl PointWriter {
     }
 
     /// Deletes what the newest point has replaced, if a checkpoint of `archived` records covers it.
-    pub fn delete_replaced(&self, keys: &KeyStore, archived: u64) -> Result<(), ArchiveError> {
+    pub fn delete_replaced(&self, keys: &KeyWriter, archived: u64) -> Result<(), ArchiveError> {
         let is_archived = self.recorded_at.is_some_and(|record| record < archived);
         let Some(chain) = self.chain.filter(|_| is_archived) else {
             return Ok(());

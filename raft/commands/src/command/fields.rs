@@ -56,6 +56,8 @@ pub enum IntentField {
     Continuation(Box<ContinuationDigests>),
     /// This call's payload is large, and counts against this many bytes a day.
     LargeBudget(CallId, u64),
+    /// This row of the call's rules tests a mark that a restore has lost.
+    LostMark(CallId, u32),
 }
 
 /// Ties a request that supplies input to an approval.
@@ -119,7 +121,7 @@ impl IntentField {
             Self::Inputs(..) | Self::Issuer(_) => IDENTITY,
             Self::Approvers(..) | Self::Hook(_) | Self::Stack(_) | Self::Facts(..) => RELEASE_1_1,
             Self::Continuation(_) => RELEASE_1_2,
-            Self::LargeBudget(..) => RELEASE_2_0,
+            Self::LargeBudget(..) | Self::LostMark(..) => RELEASE_2_0,
         }
     }
 }
@@ -160,6 +162,7 @@ pub struct IntentParts {
     pub hook: HookDetails,
     pub stack: Option<Box<AppliedStack>>,
     pub facts: Vec<(CallId, Box<RuleFacts>)>,
+    pub lost_marks: Vec<(CallId, u32)>,
     pub continuation: Option<Box<ContinuationDigests>>,
 }
 
@@ -192,6 +195,7 @@ impl IntentParts {
             hook: HookDetails::default(),
             stack: None,
             facts: Vec::new(),
+            lost_marks: Vec::new(),
             continuation: None,
         };
         for field in fields {
@@ -217,6 +221,7 @@ impl IntentParts {
                 IntentField::Hook(details) => parts.hook = details,
                 IntentField::Stack(stack) => parts.stack = Some(stack),
                 IntentField::Facts(call, facts) => parts.facts.push((call, facts)),
+                IntentField::LostMark(call, rule) => parts.lost_marks.push((call, rule)),
                 IntentField::Continuation(digests) => parts.continuation = Some(digests),
             }
         }

@@ -47,7 +47,7 @@ pub enum LockSource {
     Responder,
     /// A rule of a policy's `auto_lock`.
     Policy,
-    /// A restore or a recovery with `--locked`.
+    /// A restore, a recovery, or a node that has found records to be lost.
     Recovery,
 }
 

@@ -124,6 +124,7 @@ fn answers() -> Vec<(String, PeerAnswer)> {
         PeerAnswer::Changed(Err(impossible)),
         PeerAnswer::Changed(Err(ChangeError::Busy)),
         PeerAnswer::Changed(Err(ChangeError::NoLeader)),
+        PeerAnswer::Changed(Err(ChangeError::Unknown)),
         PeerAnswer::Changed(Err(ChangeError::NotLeader { leader })),
         PeerAnswer::Forwarded(ForwardResult::Done),
         PeerAnswer::Forwarded(ForwardResult::NotLeader { leader: None }),

@@ -4,7 +4,7 @@ use super::rules::ApprovalClass::{Routine, WaitsFrom};
 use super::rules::{ApprovalClass, BaselinePart, ChangeRules, Consequences, KindRules};
 use crate::State;
 use crate::command::JoinTokenPut;
-use crate::command::TwoPersonMode::Everything;
+use crate::command::TwoPersonMode::{Everything, Loosens};
 use crate::errors::TeamFault;
 use crate::teams::check::{TeamCheck, TeamCheckResult};
 
@@ -15,6 +15,8 @@ pub enum ClusterChange<'a> {
     JoinToken(&'a JoinTokenPut),
     /// A step that only a restore or a recovery takes, and that could widen access otherwise.
     Restore,
+    /// Accepts the loss of the marks with this name.
+    MarkReset(&'a str),
 }
 
 impl<'a> ChangeRules<'a> for ClusterChange<'a> {
@@ -22,18 +24,21 @@ impl<'a> ChangeRules<'a> for ClusterChange<'a> {
         match *self {
             Self::Routine => Routine,
             Self::JoinToken(_) | Self::Restore => WaitsFrom(Everything),
+            Self::MarkReset(_) => WaitsFrom(Loosens),
         }
     }
 
     fn team_scope(&self, _: &mut TeamCheck<'_>) -> TeamCheckResult {
         match *self {
-            Self::Routine | Self::JoinToken(_) | Self::Restore => Err(TeamFault::Central),
+            Self::Routine | Self::JoinToken(_) | Self::Restore | Self::MarkReset(_) => {
+                Err(TeamFault::Central)
+            }
         }
     }
 
     fn consequences(&self) -> Consequences<'a> {
         match *self {
-            Self::Routine | Self::JoinToken(_) | Self::Restore => {
+            Self::Routine | Self::JoinToken(_) | Self::Restore | Self::MarkReset(_) => {
                 Consequences { user: None, gives: None, voids_approvals: false, managed: None }
             }
         }

@@ -20,8 +20,8 @@ use super::tools::ToolChange;
 use super::users::UserChange;
 use crate::command::{
     AdminCommand, Command, ConsoleCommand, ExportCommand, KnownCommand, Micros, OAuthCommand,
-    PartCommand, Pruned, SenderCommand, ShadowCommand, TeamCommand, ToolCommand, UserCommand,
-    VaultCommand,
+    PartCommand, Pruned, RecoveryCommand, SenderCommand, ShadowCommand, TeamCommand, ToolCommand,
+    UserCommand, VaultCommand,
 };
 
 const ROUTINE: StateChange<'static> = StateChange::Cluster(ClusterChange::Routine);
@@ -41,6 +41,7 @@ pub(crate) fn is_brief(command: &Command) -> bool {
         | Command::Settle { .. }
         | Command::Version { .. }
         | Command::ServerKeysMove(..)
+        | Command::Recovery(_)
         | Command::User(_)
         | Command::Vault(_)
         | Command::Team(_) => false,
@@ -99,6 +100,15 @@ impl<'a> StateChange<'a> {
             | Command::CountersPut { .. }
             | Command::SoftwareRestore(_)
             | Command::MarksRestore { .. } => RESTORE,
+            Command::Recovery(command) => match &**command {
+                // A node's own work, which only restricts. A rotation is approved as an action.
+                RecoveryCommand::LossFound { .. }
+                | RecoveryCommand::MarksLost { .. }
+                | RecoveryCommand::CaRotation(..) => ROUTINE,
+                RecoveryCommand::MarkReset { name, .. } => {
+                    Self::Cluster(ClusterChange::MarkReset(name))
+                }
+            },
             Command::JoinTokenPut(put) => Self::Cluster(ClusterChange::JoinToken(put)),
             Command::ServerPut(put) => Self::Server(ServerChange::Put(put, None)),
             Command::ServerRemove { server, .. } => Self::Server(ServerChange::Remove(*server)),

@@ -92,6 +92,7 @@ pub(super) fn kind(row: &Row) -> RowKind {
         | Row::LogKeyChanges
         | Row::Meta
         | Row::Origin
+        | Row::Recovery
         | Row::Seen(..)
         | Row::Start(_)
         | Row::Written => RowKind::Cluster,

@@ -349,6 +349,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::sandbox::commands())
         .chain(crate::sandbox::process_commands())
         .chain(crate::upgrade::commands())
+        .chain(crate::recovery::commands())
         .chain(crate::software::commands())
         .chain(crate::scim::commands())
         .chain(crate::reviews::commands())
@@ -387,6 +388,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::MarksRestore { .. }
             | Command::ProcessRestart { .. }
             | Command::ServerKeysMove(..)
+            | Command::Recovery(_)
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)
@@ -600,6 +602,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::teams::namespace_rows())
         .chain(crate::plans::rows())
         .chain(crate::marks::rows())
+        .chain(crate::recovery::rows())
         .chain(crate::approvals::rows())
         .chain(crate::change_sets::annotation_rows())
     {

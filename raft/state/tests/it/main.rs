@@ -77,6 +77,7 @@ mod plans;
 #[cfg(test)]
 mod quotas;
 #[cfg(test)]
+mod recovery;
 mod reviews;
 #[cfg(test)]
 mod rotation;

@@ -8,9 +8,9 @@ use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
-    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0, STALE_CHANGES,
-    ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand, TwoPersonMode, UserCommand,
-    VaultCommand,
+    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0, RecoveryCommand,
+    STALE_CHANGES, ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand,
+    TwoPersonMode, UserCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult};
 
@@ -37,7 +37,8 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
-    Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove";
+    Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove
+    Recovery.LossFound Recovery.MarksLost Recovery.CaRotation";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -50,10 +51,10 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Scim.Configure Scim.TokenPut Scim.Forget Scim.Restore
     Known.SuppliedRestore SoftwareRestore Issuer.Put GrantPutWith Admin.RolesAssign
     Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut Check.Put MarksRestore
-    Team.GuardrailAttach Team.NamespacesRestore";
-const GROUPS: [&str; 16] = [
-    "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Scim",
-    "Sender", "Shadow", "Team", "Tools", "User", "Vault",
+    Team.GuardrailAttach Team.NamespacesRestore Recovery.MarkReset";
+const GROUPS: [&str; 17] = [
+    "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Recovery",
+    "Scim", "Sender", "Shadow", "Team", "Tools", "User", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
@@ -112,6 +113,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
             variants::<LockCommand>("Lock."),
             variants::<OAuthCommand>("OAuth."),
             variants::<PartCommand>("Parts."),
+            variants::<RecoveryCommand>("Recovery."),
             variants::<ScimCommand>("Scim."),
             variants::<SenderCommand>("Sender."),
             variants::<UserCommand>("User."),

@@ -15,7 +15,7 @@ use crate::note::{Checkpoint, Note};
 use crate::proof::{ConsistencyProof, Proof, SubtreeRoots, is_consistent};
 use crate::read::{RecordKind, RecordView};
 use crate::record::Micros;
-use crate::tree::{Hash, leaf_hash};
+use crate::tree::{Hash, Tree, leaf_hash};
 
 /// Which record is to be proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +119,22 @@ pub fn prove_consistency_from(
         },
         Ok,
     )
+}
+
+/// The tree of the log's first `size` records, which its newest checkpoint need not cover.
+pub fn tree_at(dir: impl Into<LogFolder>, size: u64) -> Result<Tree, ProveError> {
+    let dir = &dir.into();
+    let mut tiles = Tiles::of(dir);
+    let tree = tiles.tree(0..size).map_err(ProveError::Io)?;
+    let asked = (size, tree.root());
+    // No signature covers the tiles, and a damaged one must not pass for other records.
+    let signed = match newest(dir) {
+        Err(error) if !matches!(error, ProveError::Checkpoint) => return Err(error),
+        Ok((_, signed)) if size > 0 => (signed.size, signed.root),
+        Ok(_) | Err(_) => return Ok(tree),
+    };
+    let agrees = goes_on(&mut tiles, asked.min(signed), asked.max(signed));
+    if agrees.map_err(ProveError::Io)? { Ok(tree) } else { Err(ProveError::Root) }
 }
 
 fn grown(

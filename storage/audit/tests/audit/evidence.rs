@@ -378,7 +378,7 @@ fn an_export_verifies_without_the_original_log() {
     let trust =
         VerifyOptions { trust: Some(folder.root.join("trust.policy")), ..VerifyOptions::default() };
     let again = tollbook_report::export(&folder.root, &out, &all, &trust);
-    assert!(matches!(again, Err(ExportError::NotEmpty)), "{again:?}");
+    assert!(matches!(again, Err(ExportError::NotEmpty { .. })), "{again:?}");
     let inside =
         tollbook_report::export(&folder.root, &folder.root.join("log/new/pack"), &all, &trust);
     assert!(matches!(inside, Err(ExportError::Inside)), "{inside:?}");

@@ -11,7 +11,7 @@ use crate::payloads::{OwnWrites, PayloadNote, PayloadStamps, PayloadStore, unexp
 use super::{Disk, DiskContents, DiskStep, SeededPicker};
 
 /// The payload folder of a simulated disk.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct MemoryPayloads {
     files: BTreeMap<u64, MemoryPayloadFile>,
     notes: BTreeMap<PayloadNote, Vec<u8>>,
@@ -22,7 +22,7 @@ pub(super) struct MemoryPayloads {
     skips_syncs: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct MemoryPayloadFile {
     bytes: Vec<u8>,
     /// None until the file's name is durable.
@@ -111,7 +111,7 @@ impl Disk {
 }
 
 /// The payload folder of a disk, as one boot sees it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct DiskPayloads {
     disk: Disk,
     boot: u64,

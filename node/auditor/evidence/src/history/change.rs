@@ -104,8 +104,8 @@ impl RecordedChange {
 
     /// Whether users' daily work causes the change, rather than administration.
     fn is_routine(&self) -> bool {
-        matches!(self.object, ObjectKind::Confirmation | ObjectKind::Mark | ObjectKind::SignIn)
-            || self.action() == AdminAction::LabelsAdd
+        matches!(self.object, ObjectKind::Confirmation | ObjectKind::SignIn)
+            || matches!(self.action(), AdminAction::LabelsAdd | AdminAction::MarkRestore)
             || (self.object == ObjectKind::Scim && self.actor == tollbook_state::SCIM_ACTOR)
             || self.action() == AdminAction::ReviewDecide
             || (self.action() == AdminAction::SetAdd && self.value("call").is_some())

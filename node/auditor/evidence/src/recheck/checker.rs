@@ -443,7 +443,7 @@ impl<'h> CallChecker<'h> {
         let (target, index) = (&*change.target, change.index);
         if change.object == ObjectKind::Lock {
             self.locks.update(self.history, target, index);
-        } else if change.object == ObjectKind::Mark {
+        } else if change.action() == AdminAction::MarkRestore {
             self.marks.restore(change);
         } else if change.object == ObjectKind::Set {
             self.change_set(change);

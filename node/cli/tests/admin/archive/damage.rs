@@ -70,10 +70,11 @@ fn a_broken_chain_fails_the_verification_and_restores_only_with_the_loss_accepte
     assert_has(&it.try_restore(&key).1, "--accept-loss");
     let (node, shown) = it.restore_with("--accept-loss");
     let lost = shown["missing_changes"].as_array().unwrap().iter().map(|it| &it["action"]);
-    assert_eq!(Vec::from_iter(lost), ["policy_put", "grant_revoke"]);
+    assert_eq!(Vec::from_iter(lost), ["policy_put"]);
+    assert_has(&it.agent.at(&node).call("pay", &json!({})), "revoked");
     let policies = stdout(&node.run(&["policy", "list"]));
     assert!(policies.contains("first") && !policies.contains("second"), "{policies}");
-    assert_eq!(node.json(&["lock", "list"]).as_array().unwrap().len(), 3);
+    assert_eq!(node.json(&["lock", "list"]).as_array().unwrap().len(), 2);
 }
 
 #[test]
@@ -107,7 +108,7 @@ fn a_lost_shard_takes_only_its_own_rows_and_they_are_named() {
         assert_eq!(code, 3, "{shown}");
         assert_has(&shown, &format!("{} is missing", name_of(&shard)));
     }
-    assert_eq!(it.try_restore("").0, 0, "a restore without a key needs no credential");
+    assert_has(&it.try_restore("").1, "TB-RESTORE-LOSS");
     let (node, shown) = it.restore_with("--accept-loss");
     assert_eq!(shown["lost_credentials"], json!(["api"]));
     assert_has(&stdout(&node.run(&["server", "list", "--output", "json"])), "127.0.0.1");
@@ -156,5 +157,6 @@ fn the_trust_file_of_a_log_that_was_continued_restores_only_with_its_id() {
     node.restart();
     let shown = eventually(|| Some(it.try_restore(&trust)).filter(|(code, _)| *code == 4)).1;
     assert_has(&shown, "which a restored cluster has continued");
-    assert_eq!(it.try_restore(&format!("{trust} --log-id {}", old.display())).0, 0);
+    let flags = format!("{trust} --log-id {} {}", old.display(), it.seal_key());
+    assert_eq!(it.try_restore(&flags).0, 0);
 }

@@ -55,7 +55,7 @@ fn what_a_killed_restore_has_left_is_replaced_and_nothing_else_is() {
     let it = lost();
     let dir = it.fixture.home.path().join("tried");
     fs::create_dir_all(dir.join("db")).unwrap();
-    assert_has(&it.try_restore("").1, "TB-DIR-NOT-EMPTY");
+    assert_has(&it.try_restore(&it.seal_key()).1, "TB-DIR-NOT-EMPTY");
     fs::write(dir.join("restore.unfinished"), "").unwrap();
-    assert_eq!(it.try_restore("").0, 0);
+    assert_eq!(it.try_restore(&it.seal_key()).0, 0);
 }

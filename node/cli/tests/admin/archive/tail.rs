@@ -28,7 +28,7 @@ impl Archiving {
     }
 }
 
-fn is_allowed(response: &str) -> bool {
+pub(super) fn is_allowed(response: &str) -> bool {
     response.contains("\"ran\"")
 }
 
@@ -44,18 +44,15 @@ fn each_change_is_listed_with_a_lock_of_its_own() {
     let mut it = Archiving::of(1);
     it.fixture.server("other", &[json!([tool("pay", "")])]);
     let bystander = it.fixture.granted("bob --server other --policy s --user bob");
+    it.fixture.apply("other", &json!({}));
     it.lose_node_after(|it| {
         it.fixture.run("server set s --pass-header x-team", 0);
-        it.fixture.run("grant rotate s", 0);
-        it.fixture.run("grant revoke s", 0);
+        it.fixture.run("grant set s --policy other", 0);
     });
     let (node, missing) = unlocked(&it);
     let missing = missing.as_array().unwrap();
     let repeats = Vec::from_iter(missing.iter().map(|change| &change["repeat"]));
-    assert_eq!(
-        repeats,
-        ["tollbook server set s", "tollbook grant rotate", "tollbook grant revoke"]
-    );
+    assert_eq!(repeats, ["tollbook server set s", "tollbook grant set"]);
     eventually(|| is_allowed(&bystander.at(&node).call("pay", &json!({}))).then_some(()));
     let agent = it.agent.at(&node);
     for change in missing {
@@ -67,10 +64,32 @@ fn each_change_is_listed_with_a_lock_of_its_own() {
 }
 
 #[test]
-fn a_suspended_user_stays_locked_when_the_locks_on_all_calls_are_removed() {
+fn what_was_taken_away_stays_away_when_the_restore_is_unlocked() {
+    let mut it = Archiving::of(1);
+    let names = ["revoked", "rotated", "locked", "offboarded", "kept"];
+    let agents = names.map(|it_is| format!("{it_is} --server s --policy s --user {it_is}"));
+    let agents = agents.map(|words| it.fixture.granted(&words));
+    it.lose_node_after(|it| {
+        it.fixture.run("grant revoke revoked", 0);
+        it.fixture.run("grant rotate rotated --overlap 0s", 0);
+        it.fixture.run("lock add --user locked --reason incident", 0);
+        it.fixture.run("user remove offboarded", 0);
+    });
+    let (node, shown) = it.restore_with("--recent");
+    let applied = shown["applied_changes"].to_string();
+    for action in ["grant_revoke", "lock_add", "owner_remove"] {
+        assert_has(&applied, action);
+    }
+    node.remove_recovery_locks();
+    let runs = agents.map(|agent| is_allowed(&agent.at(&node).call("pay", &json!({}))));
+    assert_eq!(runs, [false, false, false, false, true]);
+}
+
+#[test]
+fn a_suspended_user_stays_suspended_when_the_restore_is_unlocked() {
     let mut it = Archiving::with(1, SSO_LISTENER);
     let bystander = it.fixture.granted("bob --server s --policy s --user bob");
-    it.fixture.run("role add ann --role administrator", 0);
+    let admin = it.fixture.file("ann.token", &it.fixture.user("ann", "administrator").0);
     it.fixture.run("scim enable", 0);
     let token = it.fixture.json("scim token")["token"].as_str().unwrap().to_owned();
     let headers =
@@ -79,14 +98,11 @@ fn a_suspended_user_stays_locked_when_the_locks_on_all_calls_are_removed() {
         let users = format!("{}/scim/v2/Users", listener(&it.fixture.nodes[0]));
         http::send("POST", &users, &headers, r#"{"userName": "ann", "active": false}"#);
     });
-    let (node, missing) = unlocked(&it);
-    assert!(!node.json(&["role", "list"]).to_string().contains("\"ann\""));
-    for change in missing.as_array().unwrap().iter().filter(|it| it["action"] != "suspension_add") {
-        let words = change["disabled"].as_str().unwrap();
-        node.json(&["lock", "remove", words.split(' ').nth_back(1).unwrap()]);
-    }
+    let (node, _) = it.restore_with("--recent");
+    node.remove_recovery_locks();
     eventually(|| is_allowed(&bystander.at(&node).call("pay", &json!({}))).then_some(()));
-    assert_has(&it.agent.at(&node).call("pay", &json!({})), "[LOCKED]");
+    assert!(!is_allowed(&it.agent.at(&node).call("pay", &json!({}))));
+    assert!(!node.run(&["grant", "list", "--token-file", &admin]).status.success());
 }
 
 #[test]

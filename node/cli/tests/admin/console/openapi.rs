@@ -31,7 +31,7 @@ POST servers/s/test; GET grants/s/clients; GET configuration/managed; GET counts
 POST policies/s/trace {"policy":"{\"version\":\"1\"}","tool":"a","arguments":"{}"}
 POST signing-keys/rotate {}; GET signing-keys; GET inventory; GET inventory/sbom
 POST log-key/rotate {}; GET log-key
-POST locks {"server":"s","tool":"z","unlisted":true,"reason":"r"}; GET locks
+POST locks {"server":"s","tool":"z","unlisted":true,"reason":"r"}; GET locks; GET lost-marks
 POST sets/ids/add {"values":["1","2"],"kind":"id","expires":"1d"}; GET sets; GET sets/ids
 POST sets/ids/remove {"values":["1"]}; POST supplied-values/reset?user=ann
 PATCH locks/LOCK {"for":"1h"}; DELETE locks/LOCK
@@ -183,10 +183,10 @@ fn real_responses_match_the_openapi_description() {
         }
         tried.insert(at);
     }
-    // These need SSO, an issuer, an auditor, a team, a changed tool or a stdio server, or their
-    // response is not text.
+    // These need SSO, an issuer, an auditor, a team, a changed tool, a restore or a stdio server,
+    // or their response is not text.
     let untried = "/oauth$|/sign-in|/login$|/state$|/payloads|/reject$|/scim/|/stderr$|/restart$|\
-                   /changes$|/requested-access$";
+                   /changes$|/requested-access$|/lost-marks/";
     let untried = Regex::new(untried).unwrap();
     for (at, (method, path, _)) in all.iter().enumerate() {
         assert!(tried.contains(&at) || untried.is_match(path), "{method} {path}");

@@ -39,11 +39,12 @@ POST log-key/rotate {}; POST admin-token/rotate
 PUT teams/new {}; DELETE teams/red; POST team-moves {"to":"red","servers":["other"],"sure":true}
 PUT guardrails/open {"servers":["s"]}; DELETE guardrails/open
 POST guardrails/open/attach {"servers":["other"]}"#;
-/// These need approval too, but also an identity provider, an old audit log or a changed tool.
+/// These need approval too, but also an identity provider, an old audit log, a changed tool or a
+/// restore.
 /// Their commands are covered by the state machine's test of every command.
 const WAIT_UNTRIED: &str = "POST servers/s/oauth; PUT servers/s/oauth; PUT sign-in
 PUT scim; POST scim/token; DELETE scim/users/ann
-POST audit/prunings; POST servers/s/reject";
+POST audit/prunings; POST servers/s/reject; DELETE lost-marks/paid";
 const TAKE_ACCESS_AWAY: &str = "DELETE servers/s; DELETE servers/s/oauth; DELETE policies/s
 DELETE grants/s; DELETE credentials/c; DELETE owners/ann; DELETE admins/cat; DELETE sign-ins/x
 DELETE issuers/i; DELETE checks/c

@@ -213,7 +213,8 @@ impl ArchivedHistory {
         let dir = TempDir::new_in(self.home.path()).unwrap().keep().join("node");
         let key = self.history.cluster.nodes[0].dir.join("keys/seal.key");
         let line = format!(
-            "archive restore --recent --grants keep --output json --url {} --dir {} --seal-key {}",
+            "archive restore --recent --grants keep --output json --url {} --dir {} --seal-key {} \
+             --accept-loss",
             archive.display(),
             dir.display(),
             key.display()

@@ -158,7 +158,7 @@ fn restored_values_count_although_their_calls_are_in_the_former_log() {
     let restored =
         tollbook().current_dir(home).args(line.split(' ')).args(Node::LISTENERS).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
-    mailbox.fixture.nodes[0] = Node::serve(&home.join("new"));
+    mailbox.fixture.nodes[0] = Node::serve_restored(&home.join("new"));
     mailbox.agent = mailbox.agent.at(&mailbox.fixture.nodes[0]);
     mailbox.auditor = mailbox.fixture.user("ivo", "auditor").1;
     mailbox.send("added learned approved p0");

@@ -256,7 +256,7 @@ fn a_restore_keeps_values_with_the_key_and_reports_their_loss_without_it() {
         }
         let said = stderr(&output_of(&mut restore));
         assert_eq!(said.contains("known values were not restored (2)"), !has_key, "{said}");
-        let node = Node::serve(&dir);
+        let node = Node::serve_restored(&dir);
         assert_eq!([BEN, CORA].map(|to| sends(&agent.at(&node), to)), [has_key; 2]);
         assert_eq!(node.json(&["set", "add", "partners", CORA])["count"], 1);
         assert!(sends(&agent.at(&node), CORA));

@@ -49,7 +49,7 @@ fn a_duplicate_stays_denied_through_moves_and_a_restore() {
     let restored =
         restore(&backup, &to, &["--grants", "keep", "--seal-key", key.to_str().unwrap()]);
     assert!(restored.status.success(), "{restored:?}");
-    let node = Node::serve(&to);
+    let node = Node::serve_restored(&to);
     assert_eq!(
         ["A", "B", "C", "D"].map(|to| pays(&agent.at(&node), to)),
         [false, false, false, true]

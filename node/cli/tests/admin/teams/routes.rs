@@ -43,6 +43,7 @@ POST seal/rotate; PUT second-person; DELETE servers/NAME/oauth; POST servers/NAM
 POST servers/NAME/stderr
 PUT servers/NAME/oauth; DELETE sign-ins/NAME; GET signing-keys
 POST signing-keys/rotate; GET status; POST supplied-values/reset; PUT teams/red
+GET lost-marks; DELETE lost-marks/NAME
 DELETE teams/blue; POST team-moves; GET /metrics";
 /// These list the team's own objects and calls.
 const LISTS: &str = r#"GET access/rows; GET approvals; GET configuration; GET configuration/managed

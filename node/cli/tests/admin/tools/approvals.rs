@@ -118,6 +118,7 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
         dir.to_str().unwrap(),
     ];
     fixture.nodes[0] = Node::builder().captured().create(dir.clone(), &restore);
+    fixture.run("lock remove 00000000 --break-glass test", 0);
     assert_has(&fixture.run(&give, 6), "no such approval request");
     assert_ne!(request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))), id);
     assert_eq!(fixture.json("server tools s"), tools);

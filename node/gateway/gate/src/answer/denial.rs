@@ -58,6 +58,7 @@ pub(crate) fn told(denial: &Denial) -> String {
         (Some("batch"), _) => " Make the call outside a batch, so that it can be approved.",
         (Some("too_many"), _) => " Too many calls are pending approval.",
         (Some("check_failed"), _) => " A required check gave no answer.",
+        (Some("marks_lost"), _) => " The gateway cannot tell whether this call repeats another.",
         (Some("marks_full"), _) => " The gateway cannot remember more of this user's calls.",
         _ => "",
     };
@@ -103,7 +104,9 @@ pub(crate) fn advice(
         (Some("check_failed"), ..) => {
             "Try again later. If it fails again, tell the user to contact an administrator."
         }
-        (Some("marks_full"), ..) => "Do not retry. Tell the user to contact an administrator.",
+        (Some("marks_full" | "marks_lost"), ..) => {
+            "Do not retry. Tell the user to contact an administrator."
+        }
         (Some("too_many"), ..) => "Wait until the pending requests are decided, then call again.",
         (Some("amount"), ..) => {
             "Give the amount that a quota counts, as a positive number. It must be whole, or have \

@@ -22,7 +22,13 @@ impl Policies {
         if decided.rulings.iter().any(|ruled| ruled.has_marks()) {
             let key = tokio::time::timeout(within, self.keys.obtain(SetHolder::Marks));
             let key = key.await.map_err(|_late| Refusal::PastAdmit)??;
-            decided.rulings.iter_mut().for_each(|ruled| ruled.hash_marks(&key));
+            let lost = self.keys.replica.read(|state| {
+                Vec::from_iter(state.lost_marks(state.now()).map(|(name, _)| name.to_owned()))
+            });
+            for ruled in &mut decided.rulings {
+                ruled.hash_marks(&key);
+                ruled.find_lost_mark(&lost);
+            }
         }
         Ok(())
     }

@@ -267,10 +267,12 @@ impl CallDecision {
             named.map(move |(row, it)| IntentField::Approvers(call, *row, it.clone().into()));
         let facts =
             self.facts.iter().map(move |it| IntentField::Facts(call, it.found.clone().into()));
+        let lost_mark = self.facts.as_ref().and_then(|facts| facts.lost_mark);
         self.options()
             .map(move |options| IntentField::Rule(call, *options))
             .chain(named)
             .chain(facts)
+            .chain(lost_mark.map(|rule| IntentField::LostMark(call, rule)))
             .chain(self.continuation.clone().map(IntentField::Continuation))
     }
 

@@ -18,7 +18,7 @@ use tollbook_control::cluster::status::NodeReport;
 use tollbook_control::cluster::{ca_rotation, membership};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{ChangeError, Member, MemberChange, MemberStatus, NodeId};
-use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros};
+use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros, RELEASE_2_0};
 
 use crate::AdminContext;
 use crate::change::submit;
@@ -151,9 +151,10 @@ pub(crate) async fn renew_authority(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
+    submit::check_version(&context, RELEASE_2_0)?;
     submit::action(&context, &admin, "rotate the cluster CA".to_owned()).await?;
     tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
-    let fingerprint = ca_rotation::renew(&context.identity, context.members()).await?;
+    let fingerprint = ca_rotation::renew(&context.probe).await?;
     let renewed = api::AuthorityRenewed {
         authority: fingerprint.to_string(),
         nodes: context.members().status().members.len(),

@@ -118,6 +118,10 @@ impl Describer<'_> {
                 ];
                 item(Add, "join token", "", details)
             }
+            StateChange::Cluster(ClusterChange::MarkReset(name)) => {
+                let effect = "the calls whose marks were lost can be repeated".to_owned();
+                item(Remove, "lost marks", name, vec![effect])
+            }
             StateChange::Cluster(ClusterChange::Routine | ClusterChange::Restore)
             | StateChange::Review(_) => unknown(),
         })

@@ -461,6 +461,8 @@ pub(crate) enum AdminApiError {
     Lock(String),
     #[error("no active lock has the ID `{0}`; see `tollbook lock list`")]
     LockUnknown(String),
+    #[error("no lost marks have the name `{}`; see `tollbook status`", .0.escape_debug())]
+    MarkNotLost(String),
     #[error(
         "no lock was placed, because node `{}` runs a version without locks; stop an agent with \
          `tollbook grant revoke`, or upgrade that node",

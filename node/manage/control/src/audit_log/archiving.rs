@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use tollbook_archive::{
-    Archive, ArchiveError, DayKeyWriter, KeyStore, ObjectStore, POINT_ACTION, PointWriter,
-    UploadSource, Uploader,
+    ArchiveError, ArchiveWriter, BEGIN_ACTION, DayKeyWriter, KeyWriter, ObjectStore, Overwriting,
+    POINT_ACTION, PointWriter, UploadSource, Uploader,
 };
 use tollbook_audit::payload::expired_before;
 use tollbook_base::clock::Moment;
@@ -16,7 +16,8 @@ use tollbook_state::command::Command;
 use tollbook_state::{CommandResult, GATEWAY_ACTOR};
 use tollbook_upstream::with_causes;
 
-use crate::audit_log::AuditLog;
+use crate::audit_log::{AuditLog, rollback};
+use crate::background;
 use crate::deliveries::UploadProgress;
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -52,11 +53,13 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
             complete_us: began_at.0,
             has_completed: false,
             error: None,
+            may_overwrite: false,
         });
         let result;
         (memory, result) = run_upload(&audit_log, memory).await;
         due = Some(match &result {
-            Ok(()) => began.after(settings.interval),
+            // Only new settings end the second.
+            Ok(()) | Err(ArchiveError::HasLostRecords) => began.after(settings.interval),
             Err(_) => clock.moment().after(settings.interval.min(RETRY_UPLOAD_AFTER)),
         });
         if let Some(progress) = &mut *identity.deliveries.upload.lock() {
@@ -92,19 +95,17 @@ async fn run_upload(
     audit_log: &Arc<AuditLog>,
     mut memory: UploadMemory,
 ) -> (UploadMemory, Result<(), ArchiveError>) {
-    let (done, result) = tokio::sync::oneshot::channel();
     let upload = UploadRound { audit_log: Arc::downgrade(audit_log), runtime: Handle::current() };
-    let thread = std::thread::Builder::new().name("archive".to_owned());
-    let started = thread.spawn(move || {
+    let running = background::run_promptly("archive", move || {
         let result = upload.run(&mut memory);
-        drop(done.send((memory, result)));
+        (memory, result)
     });
-    let failed = |error| (UploadMemory::default(), Err(error));
-    if let Err(error) = started {
-        return failed(ArchiveError::Store(format!("cannot start a thread: {error}")));
-    }
-    let result = audit_log.gateway.health.stopping.run_until_cancelled(result).await;
-    result.and_then(Result::ok).unwrap_or_else(|| failed(ArchiveError::Stopped))
+    let error = match audit_log.gateway.health.stopping.run_until_cancelled(running).await {
+        Some(Ok(ended)) => return ended,
+        Some(Err(error)) => ArchiveError::Store(format!("cannot run a thread: {error}")),
+        None => ArchiveError::Stopped,
+    };
+    (UploadMemory::default(), Err(error))
 }
 
 /// What one upload passes on to the next.
@@ -142,28 +143,36 @@ impl UploadRound {
     fn run(&self, memory: &mut UploadMemory) -> Result<(), ArchiveError> {
         let (handle, identity) =
             self.node().map(|it| (it.archive.clone(), Arc::clone(&it.identity)))?;
-        let (Some(archive), Some(erasable)) =
-            (handle.open()?, handle.stores()?.and_then(|it| it.erasable.clone()))
-        else {
+        let Some(erasable) = handle.stores()?.and_then(|it| it.erasable.clone()) else {
             return Ok(());
         };
+        let mut uploader = match memory.uploader.take() {
+            Some(uploader) if uploader.writer().is_current()? => uploader,
+            Some(_) | None => {
+                let node = self.node()?;
+                Uploader::new(self.on_runtime(async move { rollback::open_writer(&node).await })??)
+            }
+        };
         let pruned = self.node()?.cluster.read(|state| state.pruned().cloned());
-        // Neither place waits for the other: an erasure must not, and the records must not.
-        let keys = self.upload_day_keys(&erasable, &mut memory.day_keys);
-        let mut uploader = memory.uploader.take().map_or_else(|| Uploader::open(archive), Ok)?;
+        // An erasure does not wait for the records, nor do they for the keys.
+        let keys = self.upload_day_keys(uploader.writer(), &erasable, &mut memory.day_keys);
+        let may_overwrite = uploader.check_store()? == Overwriting::Accepted;
         // An existing log can take hours, after which the first point would be as old.
         self.with_source(|source| uploader.upload_backlog(source))?;
         let point =
-            keys.and_then(|keys| self.upload_point(&mut memory.points, uploader.archive(), &keys));
+            keys.and_then(|keys| self.upload_point(&mut memory.points, uploader.writer(), &keys));
         self.with_source(|source| uploader.upload_records(source))?;
         if let Some(progress) = &mut *identity.deliveries.upload.lock() {
-            progress.records = Some(uploader.size());
+            progress.records = Some(uploader.writer().size());
+            progress.may_overwrite = may_overwrite;
         }
         // The newest of those records can have day keys that did not exist above.
-        let keys = self.upload_day_keys(&erasable, &mut memory.day_keys).and_then(|keys| {
-            let delete = |it: &TermPoints| it.writer.delete_replaced(&keys, uploader.size());
-            memory.points.as_ref().map_or(Ok(()), delete)
-        });
+        let archive = uploader.writer();
+        let keys =
+            self.upload_day_keys(archive, &erasable, &mut memory.day_keys).and_then(|keys| {
+                let delete = |it: &TermPoints| it.writer.delete_replaced(&keys, archive.size());
+                memory.points.as_ref().map_or(Ok(()), delete)
+            });
         if let Some(pruned) = pruned {
             uploader.put_beginning(pruned.before, &pruned.edge)?;
         }
@@ -178,17 +187,18 @@ impl UploadRound {
     /// Returns the listing from before the upload.
     fn upload_day_keys(
         &self,
+        archive: &ArchiveWriter,
         erasable: &Arc<dyn ObjectStore>,
         writer: &mut DayKeyWriter,
-    ) -> Result<KeyStore, ArchiveError> {
+    ) -> Result<KeyWriter, ArchiveError> {
         let identity = Arc::clone(&self.node()?.identity);
-        let keys = KeyStore::list(Arc::clone(erasable), &identity.config.cluster.origin)?;
+        let keys = archive.keys(erasable)?;
         let state = self.node()?.gateway.replica.copy();
         let stored = self.node()?.gateway.replica.stored().clone();
-        let changes = match writer.unchanged(&keys, &state) {
+        let changes = match writer.unchanged(keys.listed(), &state) {
             Some(none) => Ok(none),
             None => stored.with_image(|image| {
-                writer.changes(&keys, &|after: &[u8], bytes| image.rows(after, bytes))
+                writer.changes(keys.listed(), &|after: &[u8], bytes| image.rows(after, bytes))
             }),
         };
         drop(state);
@@ -202,15 +212,17 @@ impl UploadRound {
     fn upload_point(
         &self,
         points: &mut Option<TermPoints>,
-        archive: &Archive,
-        keys: &KeyStore,
+        archive: &ArchiveWriter,
+        keys: &KeyWriter,
     ) -> Result<(), ArchiveError> {
         let clock = self.node()?.identity.clock;
-        let record = |query| self.record(query);
+        let record = |query| self.record(POINT_ACTION, query);
         if let Some(TermPoints { writer, .. }) = points {
-            writer.note_stored(keys);
+            writer.note_stored(keys.listed());
             // An earlier upload may have left one unfinished.
             writer.store(archive, keys, record)?;
+        } else if !archive.has_points()? {
+            self.record(BEGIN_ACTION, String::new())?;
         }
         // Every change between the last point and the checkpoint is one that a restore must list.
         let fresh_until = clock.moment().after(POINT_AGE_MAX);
@@ -265,12 +277,9 @@ impl UploadRound {
     }
 
     /// Returns the index of the record.
-    fn record(&self, query: String) -> Result<u64, ArchiveError> {
-        let command = Command::Access {
-            actor: GATEWAY_ACTOR.to_owned(),
-            action: POINT_ACTION.to_owned(),
-            query,
-        };
+    fn record(&self, action: &str, query: String) -> Result<u64, ArchiveError> {
+        let command =
+            Command::Access { actor: GATEWAY_ACTOR.to_owned(), action: action.to_owned(), query };
         let replica = self.node()?.gateway.replica.clone();
         let why = match self.on_runtime(async move { replica.commit(&command).await })? {
             Ok(CommandResult::Recorded { first, .. }) => return Ok(first),
@@ -295,10 +304,7 @@ impl UploadRound {
         upload: impl FnOnce(&UploadSource<'_>) -> Result<T, ArchiveError>,
     ) -> Result<T, ArchiveError> {
         let node = self.node()?;
-        if !node.cluster.reach().borrow().whole {
-            let why = "this node is still copying the audit log from the others";
-            return Err(ArchiveError::Store(why.to_owned()));
-        }
+        rollback::check_whole(&node)?;
         let retention_us = node.cluster.read(|state| state.capture().retention_us);
         let (data, now) = (node.identity.dir.root().to_owned(), node.gateway.replica.now());
         drop(node);

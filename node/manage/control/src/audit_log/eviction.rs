@@ -17,7 +17,7 @@ use tollbook_state::command::{CUSTODY, Evicted, ExportCommand};
 use tollbook_state::{CommandResult, Pruned, State};
 use tollbook_upstream::with_causes;
 
-use crate::audit_log::{AuditLog, retention};
+use crate::audit_log::{AuditLog, retention, rollback};
 use crate::background;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -103,9 +103,10 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     }
     audit_log.refresh_evicted();
     let evicted = Arc::clone(&audit_log.evicted);
+    let writer = rollback::open_writer(audit_log).await?;
     let catalog = move || -> EvictionResult<Evicted> {
         let records = from..boundary(&log, keep)?;
-        let (before, catalog) = evicted.add_page(&log, &records, previous)?;
+        let (before, catalog) = evicted.add_page(&writer, &log, &records, previous)?;
         let edge = dir::edge(&log, before)?;
         let boundary = Pruned { before, edge };
         Ok(Evicted { boundary, catalog })

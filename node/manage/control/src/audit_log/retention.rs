@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_archive::ArchiveError;
 use tollbook_audit::Micros;
 use tollbook_audit::dir::{self, ProveError};
 use tollbook_evidence::calls::evicted::EvictionError;
@@ -14,7 +13,7 @@ use tollbook_state::command::ExportCommand;
 use tollbook_state::{CommandResult, Pruned, State};
 use tollbook_upstream::with_causes;
 
-use crate::audit_log::AuditLog;
+use crate::audit_log::{AuditLog, rollback};
 use crate::background;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -56,12 +55,9 @@ pub async fn prunable(
 /// `archive.dir`, and the leader uploads them to `archive.url`.
 pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCopyError> {
     if audit_log.identity.config.archive.url.is_some() {
-        let handle = audit_log.archive.clone();
-        let size = move || handle.open()?.map_or(Ok(0), |archive| archive.size());
-        let size = background::run("archive", size);
-        let size = audit_log.gateway.health.stopping.run_until_cancelled(size).await;
-        let size = size.and_then(Result::ok).unwrap_or(Err(ArchiveError::Stopped));
-        if size.map_err(SegmentCopyError::Unreadable)? < before {
+        // An archive that this log does not continue has other records under those numbers.
+        let archive = rollback::open_writer(audit_log).await;
+        if archive.map_err(SegmentCopyError::Unreadable)?.size() < before {
             return Err(SegmentCopyError::NotUploaded(before));
         }
     }

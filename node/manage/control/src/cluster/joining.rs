@@ -6,8 +6,8 @@
 //!    leader then adds that ID as a learner.
 //! 3. The response holds a certificate and the keys that all members share.
 //!
-//! Repeating the same request returns the same ID. But `tollbook join` generates new keys each
-//! time, so a lost response leaves a member that never starts: remove it and create another token.
+//! Repeating the same request returns the same ID. The joining node stores its keys before it asks,
+//! so it can repeat a request whose response was lost.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,6 +39,8 @@ use crate::identity::Identity;
 const VERSION: u8 = 1;
 /// The timeout for the whole exchange, which includes two commits and possibly an election.
 const JOINED_WITHIN: Duration = Duration::from_secs(30);
+/// Ends a refusal after which the cluster may know the joining node's keys.
+const ASK_AGAIN: &str = "; the node may have been admitted, so repeat the same command";
 
 /// The request of a joining node.
 #[derive(Serialize, Deserialize)]
@@ -147,6 +149,20 @@ pub enum JoiningError {
     Key(#[from] CertError),
     #[error("the cluster rejected the request to join: {reason}")]
     Refused { reason: String },
+}
+
+impl JoiningError {
+    /// Whether the cluster may have admitted the node all the same.
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Self::Asking(error) => {
+                matches!(error, JoinError::Broken { .. } | JoinError::Late { .. })
+            }
+            Self::Answer { .. } => true,
+            Self::Key(_) => false,
+            Self::Refused { reason } => reason.ends_with(ASK_AGAIN),
+        }
+    }
 }
 
 /// Asks the node at `address` for membership.
@@ -310,7 +326,7 @@ async fn let_in(
     }
     // A node that joined during a CA rotation would trust only one of the two CAs.
     let changing = entrance.identity.dir.next_authority(&entrance.identity.config.cluster.origin);
-    if !matches!(changing, Ok(None)) {
+    if !matches!(changing, Ok(None)) || entrance.replica.read(State::pending_ca).is_some() {
         return Err("the cluster CA is being rotated; try again".to_owned());
     }
     // Check the version before the token is consumed.
@@ -351,9 +367,9 @@ async fn let_in(
         certificate: proved.public(),
     };
     let learner = MemberChange::AddLearner { node: NodeId::from(number), peer };
-    entrance.members.change(learner).await.map_err(|error| error.to_string())?;
+    entrance.members.change(learner).await.map_err(|error| format!("{error}{ASK_AGAIN}"))?;
     tracing::info!(node = number, %from, "a node joined as a learner");
-    welcome(entrance, (number, speaks), &proved).map_err(|error| error.to_string())
+    welcome(entrance, (number, speaks), &proved).map_err(|error| format!("{error}{ASK_AGAIN}"))
 }
 
 fn prove(public: &str, proof: &str, signed: &[u8]) -> Result<ProvedKey, String> {
@@ -369,7 +385,7 @@ async fn commit(entrance: &JoinService, join: Join) -> Result<u32, String> {
         Ok(CommandResult::Joined { node }) => Ok(node),
         Ok(CommandResult::JoinRefused(refusal)) => Err(refused(refusal).to_owned()),
         Ok(other) => Err(format!("the request was not accepted: {other}")),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(format!("{error}{ASK_AGAIN}")),
     }
 }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tollbook_api::{ArchiveHealth, AuditLogReach, SyncTimes};
 use tollbook_base::times::time;
 use tollbook_gate::gateway::Gateway;
-use tollbook_raft::{Cluster, CommitError, NodeId, PeerRequestHandler, Stats};
+use tollbook_raft::{Cluster, CommitError, Member, NodeId, PeerRequestHandler, Stats};
 use tollbook_state::Micros;
 
 use crate::config::Config;
@@ -50,6 +50,17 @@ enum StatusRequestKind {
 struct AppliedIndexResponse {
     v: u32,
     applied: u64,
+    #[serde(default)]
+    is_disk_low: bool,
+}
+
+/// What a member has said when it was last asked.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerPulse {
+    /// Index of the newest entry that it has applied.
+    pub applied: u64,
+    /// Whether its disk is below its reserve.
+    pub is_disk_low: bool,
 }
 
 /// Fetches other nodes' status, and answers their requests for this node's.
@@ -121,6 +132,9 @@ pub struct NodeReport {
     /// Why it cannot evict archived records.
     #[serde(default)]
     pub(crate) eviction_error: Option<String>,
+    /// The other voters that it has not heard from lately.
+    #[serde(default)]
+    pub(crate) silent_voters: Vec<NodeId>,
 }
 
 impl NodeReport {
@@ -151,8 +165,12 @@ impl NodeStatusProbe {
         let reach = *self.cluster.reach().borrow();
         let payloads = self.cluster.payloads().status();
         let outages = self.gateway.outages().into_iter();
+        let is_silent = |(id, member): &(&NodeId, &Member)| {
+            **id != status.node && member.voter && !member.is_up()
+        };
         NodeReport {
             v: VERSION,
+            silent_voters: status.members.iter().filter(is_silent).map(|(id, _)| *id).collect(),
             applied: status.applied.unwrap_or(0),
             last_log: status.last_log.unwrap_or(0),
             matched: matched.collect(),
@@ -189,6 +207,7 @@ impl NodeStatusProbe {
                 StatusRequestKind::Applied { index } => serde_json::to_vec(&AppliedIndexResponse {
                     v: VERSION,
                     applied: self.applied(index).await,
+                    is_disk_low: self.gateway.health.is_disk_low(),
                 }),
                 StatusRequestKind::Status => serde_json::to_vec(&self.told()),
             },
@@ -263,15 +282,18 @@ impl NodeStatusProbe {
         }
     }
 
-    /// The leader's applied index; `None` if this node is the leader, or the leader does not
-    /// respond.
-    pub async fn ask_leader(&self) -> Option<u64> {
-        let status = self.cluster.status();
-        let leader = status.leader.filter(|leader| *leader != status.node)?;
+    /// Asks all other members briefly, and returns the responses that arrive in time.
+    pub async fn ask_pulses(&self) -> BTreeMap<NodeId, PeerPulse> {
         let question = encode(StatusRequestKind::Applied { index: 0 });
-        let answer = self.cluster.ask(leader, question, APPLIED_WITHIN).await;
-        let to: AppliedIndexResponse = serde_json::from_slice(&answer.ok()?).ok()?;
-        Some(to.applied)
+        let asked = self.cluster.members().others().into_iter().map(|id| {
+            let asked = self.cluster.ask(id, question.clone(), APPLIED_WITHIN);
+            async move {
+                let AppliedIndexResponse { applied, is_disk_low, .. } =
+                    serde_json::from_slice(&asked.await.ok()?).ok()?;
+                Some((id, PeerPulse { applied, is_disk_low }))
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
     }
 }
 

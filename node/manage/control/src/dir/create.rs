@@ -7,7 +7,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use tollbook_audit::dir::sync_parents;
+use tollbook_audit::dir::{entry_in_the_way, sync_parents};
 use tollbook_audit::note::LogKey;
 use tollbook_audit::trust;
 use tollbook_gate::token::{Token, TokenClass};
@@ -18,12 +18,11 @@ use super::{AdminHashes, ClusterKeys, Dir, DirError, Lock};
 use super::{io_error, make_dir, read_if_there, remove, write_atomically};
 use crate::config::Config;
 
-/// The peer key of a node that initialises itself. It is the first file written and is removed at
-/// the end, so it marks a directory as unfinished.
+/// The peer key of a node that joins or initialises itself. It is the first file written and is
+/// removed at the end, so it marks a directory as unfinished.
 const JOINING_KEY: &str = "joining.key";
-/// A directory with only these counts as empty: a new file system's folder, and an interrupted
-/// first write.
-const LEFTOVERS: [&str; 2] = ["lost+found", "joining.key.new"];
+/// What an interrupted first write leaves. A directory with only this counts as empty.
+const LEFTOVER: &str = "joining.key.new";
 
 /// This file is in a directory while a restore creates it, which also locks it.
 const RESTORING: &str = "restore.unfinished";
@@ -65,30 +64,24 @@ impl DataDirBuilder {
         Ok((making, mark))
     }
 
-    /// As [`DataDirBuilder::begin`], for a node that initialises itself and may be restarted at any
-    /// point. It continues an unfinished directory and never removes one, so that a node which the
-    /// cluster has admitted asks again with the same keys. Returns the key for its peer certificate
-    /// too.
+    /// As [`DataDirBuilder::begin`], for a node that joins or initialises itself, and may be killed
+    /// at any point. It continues an unfinished directory and never removes one, so that a node
+    /// which the cluster has admitted asks again with the same keys. Returns the key for its peer
+    /// certificate too.
     pub fn resume(root: &Path, name: &str) -> Result<(Self, PeerKey, Lock), DirError> {
         let dir = Dir::at(root);
         let path = dir.path(JOINING_KEY);
-        if !path.exists() {
-            dir.make_root()?;
-        }
+        let made_root = !path.exists() && dir.make_root()?;
         let lock = dir.lock()?;
         let unfinished = read_if_there(&path)?;
-        let is_unused = match unfinished {
-            Some(_) => !dir.is_initialized()? && !dir.has_started(),
-            None => is_empty(root)?,
-        };
-        if !is_unused {
-            return Err(DirError::NotEmpty { path: root.into() });
+        if unfinished.is_none() || dir.has_started() {
+            check_empty(root)?;
         }
         let key = unfinished.map_or_else(PeerKey::generate, |text| PeerKey::from_pem(&text));
         let key = key.map_err(|error| io_error("make", &path, io::Error::other(error)))?;
         write_atomically(&path, key.to_pem().as_bytes(), 0o600)?;
         dir.remove_peer_keys()?;
-        let making = Self { dir, made_root: false, keep: true };
+        let making = Self { dir, made_root, keep: true };
         making.make_folders(name)?;
         Ok((making, key, lock))
     }
@@ -103,6 +96,11 @@ impl DataDirBuilder {
             }
         }
         self.dir.make_node_key(name)
+    }
+
+    /// Removes a directory whose keys no cluster knows.
+    pub fn discard(mut self) {
+        self.keep = false;
     }
 
     /// The directory, which is still incomplete.
@@ -143,7 +141,7 @@ impl Drop for DataDirBuilder {
         for name in [KEYS, "db", "log"] {
             drop(fs::remove_dir_all(self.dir.path(name)));
         }
-        for name in [ADMIN_TOKEN, TRUST, CONFIG, RESTORING] {
+        for name in [ADMIN_TOKEN, TRUST, CONFIG, RESTORING, JOINING_KEY] {
             drop(fs::remove_file(self.dir.path(name)));
         }
         if self.made_root {
@@ -153,7 +151,7 @@ impl Drop for DataDirBuilder {
 }
 
 impl Dir {
-    /// Whether `serve --init` has begun here and has not finished.
+    /// Whether `join` or `serve --init` has begun here and has not finished.
     pub fn is_joining(&self) -> bool {
         self.path(JOINING_KEY).exists()
     }
@@ -170,15 +168,13 @@ impl Dir {
             make_dir(root)?;
             sync_parents(root).map_err(|source| io_error("sync", root, source))?;
         }
-        if !is_empty(root)? {
-            return Err(DirError::NotEmpty { path: root.clone() });
-        }
+        check_empty(root)?;
         Ok(made)
     }
 }
 
-fn is_empty(folder: &Path) -> Result<bool, DirError> {
-    let mut entries = fs::read_dir(folder).map_err(|source| io_error("read", folder, source))?;
-    let is_leftover = |entry: fs::DirEntry| LEFTOVERS.iter().any(|name| entry.file_name() == *name);
-    Ok(entries.all(|entry| entry.is_ok_and(is_leftover)))
+fn check_empty(folder: &Path) -> Result<(), DirError> {
+    let entry = entry_in_the_way(folder, |name| name == LEFTOVER);
+    let entry = entry.map_err(|source| io_error("read", folder, source))?;
+    entry.map_or(Ok(()), |entry| Err(DirError::NotEmpty { path: folder.into(), entry }))
 }

@@ -43,12 +43,15 @@ pub enum DirError {
     Mode { path: PathBuf, mode: u32 },
     /// The directory is not empty, and existing files are never overwritten.
     #[error(
-        "`{path}` is not empty, and Tollbook does not overwrite files; give a new or empty \
-         directory"
+        "`{path}` is not empty: it has `{}`, and Tollbook does not overwrite files; give a new or \
+         empty directory",
+        entry.to_string_lossy().escape_debug()
     )]
     NotEmpty {
         /// The directory.
         path: PathBuf,
+        /// The first entry that is in the way.
+        entry: std::ffi::OsString,
     },
     /// The log ID is not a valid key name.
     #[error("`{origin}` is not a valid log ID; give a name without spaces or `+`")]
@@ -58,7 +61,7 @@ pub enum DirError {
     Random(#[source] getrandom::Error),
     /// Its disk was rolled back, or it is a copy.
     #[error(
-        "another node has seen a later start of this data directory (see `{path}`), so its disk \
+        "another node has seen this data directory in a later state (see `{path}`), so its disk \
          was rolled back or it is a copy; remove the node from the cluster and join a new one"
     )]
     RolledBack {

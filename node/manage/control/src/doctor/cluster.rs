@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tollbook_audit::Head;
 use tollbook_base::times::time;
-use tollbook_raft::{Member, NodeId};
+use tollbook_raft::{Member, MemberStatus, NodeId};
 use tollbook_state::command::TwoPersonMode;
 use tollbook_state::{Micros, State};
 
@@ -39,6 +39,7 @@ pub(super) fn check(
             continue;
         };
         found.extend(report.not_ready.iter().map(|reason| not_ready(name, reason)));
+        found.extend(check_links(&status, reports, *id));
         found.extend(check_clock(member));
         found.extend(check_peer_certificate(name, report, now));
         found.extend(check_payloads(name, report));
@@ -72,6 +73,16 @@ pub(super) fn check(
         let message = "the cluster has two voters, so it stops if either fails; add a third node";
         found.push(Diagnosis::warning("peers", message));
     }
+    if status.is_joint {
+        let message = "a change of the voters is not finished, so the cluster needs a majority of \
+                       both the former and the new ones; the leader finishes it once they respond";
+        found.push(Diagnosis::error("peers", message));
+    }
+    if probe.cluster.read(State::pending_ca).is_some() {
+        let message = "a rotation of the cluster CA is not finished, so the former CA is still \
+                       trusted; the leader finishes it once every member responds";
+        found.push(Diagnosis::warning("cluster_ca", message));
+    }
     let log_time = probe.cluster.read(State::now);
     if log_time.0.saturating_sub(now.0) > 3 * CLOCK_MICROS_MAX {
         let message = format!(
@@ -85,6 +96,35 @@ pub(super) fn check(
     found.extend(check_versions(&answered));
     found.extend(check_settings(&answered));
     found
+}
+
+/// Two voters that do not reach each other are no quorum, although both reach the leader.
+fn check_links(
+    status: &MemberStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    node: NodeId,
+) -> Option<Diagnosis> {
+    let member = status.members.get(&node)?;
+    let report = reports.get(&node)?;
+    // A node that is down or starting has a finding of its own.
+    let is_ready = |id: &&NodeId| reports.get(id).is_some_and(|it| it.not_ready.is_empty());
+    let other = status.members.get(report.silent_voters.iter().find(is_ready)?)?;
+    let message = format!(
+        "node `{}` does not reach node `{}`, so the cluster may not survive a failure; check that \
+         UDP from the first reaches {}",
+        member.peer.name, other.peer.name, other.peer.peer_address
+    );
+    (member.voter && report.not_ready.is_empty()).then(|| Diagnosis::error("peers", message))
+}
+
+/// No setting changes this, so `status` does not repeat it.
+pub(super) fn check_store(reports: &BTreeMap<NodeId, NodeReport>) -> Option<Diagnosis> {
+    reports.values().flat_map(|report| &report.upload).find(|upload| upload.may_overwrite)?;
+    let message = "the archive's bucket ignores `If-None-Match`, so it does not guarantee that \
+                   each object has one version. No record can be lost, since the first version is \
+                   locked and counts. But if two leaders upload at the same moment, `tollbook \
+                   archive verify` can report that object as overwritten";
+    Some(Diagnosis::warning("archive_store", message))
 }
 
 /// Nodes with the same outage share one finding.
@@ -188,6 +228,12 @@ fn not_ready(name: &str, reason: &str) -> Diagnosis {
         "policy" => {
             ("readiness", "it cannot compile an active policy; its process log names the policy")
         }
+        "quorum_disk_full" => (
+            "disk_space",
+            "the voters whose disks have room are no quorum; free space on the others, or run \
+             `tollbook audit prune`",
+        ),
+        "starting" => ("readiness", "it is starting; if that lasts, its process log says why"),
         "removed" => ("peers", "it was removed from the cluster; stop it"),
         "sealed" => {
             ("readiness", "it cannot decrypt the stored credentials; see `tollbook seal status`")

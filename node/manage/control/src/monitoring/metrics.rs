@@ -20,7 +20,7 @@ use tollbook_raft::Stats;
 use tollbook_state::command::LockSource;
 use tollbook_state::{ApprovalStatus, State};
 
-use super::{Senders, peers};
+use super::Senders;
 use crate::audit_log::AuditLog;
 use crate::oauth_expiry::connection_expiry;
 use crate::version::{self, VERSION};
@@ -96,10 +96,10 @@ fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
     let others = status.members.iter().filter(|(id, _)| **id != status.node);
     for (_, member) in others.filter(|_| status.leads) {
         let peer = &[&*member.peer.name];
-        scrape.flag(&table::PEER_UP, peer, peers::is_up(member));
+        scrape.flag(&table::PEER_UP, peer, member.is_up());
         let lag = (status.last_log.unwrap_or(0)).saturating_sub(member.matched.unwrap_or(0));
         scrape.count(&table::REPLICATION_LAG, peer, lag);
-        if let Some(heard) = member.heard.filter(|_| peers::is_up(member)) {
+        if let Some(heard) = member.heard.filter(|_| member.is_up()) {
             let offset = seconds(heard.ahead_us.unsigned_abs());
             let offset = if heard.ahead_us < 0 { -offset } else { offset };
             scrape.number(&table::CLOCK_OFFSET, peer, offset);

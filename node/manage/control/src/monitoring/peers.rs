@@ -5,17 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_gate::gateway::Gateway;
-use tollbook_raft::{Member, NodeId};
+use tollbook_raft::NodeId;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A member that is silent for this many checks is down. The leader normally hears from each member
 /// several times a second.
 const SILENT_CHECKS: u32 = 5;
-
-/// Whether the leader has heard this member recently.
-pub(super) fn is_up(member: &Member) -> bool {
-    member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY * SILENT_CHECKS)
-}
 
 /// Runs until the node stops.
 pub async fn watch(gateway: Arc<Gateway>) {

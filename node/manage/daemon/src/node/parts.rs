@@ -36,7 +36,9 @@ use tollbook_gate::signing::RequestSigner;
 use tollbook_identity::oauth::broker::TokenBroker;
 use tollbook_identity::oauth::store::TokenStore;
 use tollbook_oauth::fetch::Fetcher;
-use tollbook_raft::{Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings};
+use tollbook_raft::{
+    Cluster, ClusterOptions, FatalFailure, JoinHook, Quic, QuicSettings, StartError,
+};
 use tollbook_storage::{Paths, Rocks};
 use tollbook_upstream::broker::Broker;
 use tollbook_upstream::routes::Servers;
@@ -92,15 +94,22 @@ pub(crate) fn options(
     }
     let marked = dir.clone();
     options.on_failure = Arc::new(move |failure| {
-        if matches!(failure, FatalFailure::RolledBack { .. })
-            && let Err(error) = marked.mark_rolled_back(&failure.to_string())
-        {
-            tracing::error!(%error, "cannot mark the data directory as rolled back");
+        if let Err(error) = note_rollback(&marked, failure) {
+            tracing::error!(code = error.code(), "{error}");
         }
         // Abort immediately, without a backtrace. The cause has already been logged.
         std::process::abort()
     });
     Ok(options)
+}
+
+/// If the failure shows a rollback, marks the directory, and fails as each later start will.
+fn note_rollback(dir: &Dir, failure: &FatalFailure) -> Result<(), DirError> {
+    if !failure.is_rollback() {
+        return Ok(());
+    }
+    dir.mark_rolled_back(&failure.to_string())?;
+    dir.check_not_rolled_back()
 }
 
 /// The paths of the database and of the audit log's segments.
@@ -116,7 +125,11 @@ pub(super) async fn open_cluster(
     let paths = paths(dir);
     let engine = tokio::task::spawn_blocking(move || Rocks::open(&paths)).await;
     let engine = engine.map_err(|error| NodeError::Begin { reason: error.to_string() })??;
-    let cluster = Cluster::start(options, engine).await?;
+    let cluster = Cluster::start(options, engine).await;
+    if let Err(StartError::Failure(failure)) = &cluster {
+        note_rollback(dir, failure)?;
+    }
+    let cluster = cluster?;
     let vault = Vault::new(cluster.replica().clone(), dir.clone(), seal);
     Ok((Arc::new(cluster), Arc::new(vault)))
 }

@@ -68,6 +68,13 @@ pub enum BackupError {
     /// The audit log is empty, or a node sent less of it than it announced.
     #[error("the node's audit log is behind its state; create the backup again")]
     Short,
+    /// The node's log is behind an earlier backup's, or has forked from it.
+    #[error(
+        "the node {how} records that this backup has, so it was rolled back or recovered. The \
+         backup is intact and unchanged, and may be their only copy: keep it, and create the new \
+         backup in another directory"
+    )]
+    NodeLostRecords { how: &'static str },
     /// An earlier backup ends before the first record that the node still has.
     #[error(
         "the node has pruned records that this backup does not have yet, so the backup cannot be \
@@ -343,7 +350,8 @@ impl Backup {
                 count => format!("{count} changes that are"),
             };
             lines.push(format!(
-                "the backup's audit log has {changes} newer than its state and will not be restored"
+                "the backup's audit log has {changes} newer than its state; a restore applies \
+                 those that take access away, and lists the others"
             ));
         }
         let trust = self.report.trust.as_ref();

@@ -10,7 +10,7 @@ use tollbook_control::dir::{Dir, Lock};
 use tollbook_control::version;
 use tollbook_raft::{Cluster, Committing};
 use tollbook_state::command::{
-    Command, LOCKS, LockCommand, LockId, LockSource, LockTarget, LockTerms, MAX_CLUSTER_VERSION,
+    Command, LockCommand, LockId, LockSource, LockTarget, LockTerms, MAX_CLUSTER_VERSION,
 };
 use tollbook_state::{CommandResult, State};
 use tollbook_storage::Rocks;
@@ -79,6 +79,22 @@ impl OfflineCluster {
         Ok(results)
     }
 
+    /// A copy of the state.
+    pub fn state(&self) -> State {
+        self.cluster.read(State::clone)
+    }
+
+    /// Raises the cluster version, which the lost nodes may have kept low.
+    pub async fn raise_version(&self) -> Result<(), NodeError> {
+        let version = MAX_CLUSTER_VERSION;
+        if self.cluster.read(State::version) < version {
+            let software = version::software();
+            let start = Command::NodeStart { software, start: self.started, speaks: version };
+            self.commit(&[start, Command::Version { version }]).await?;
+        }
+        Ok(())
+    }
+
     /// Locks all calls until an administrator removes the lock.
     pub async fn lock_all(&self, actor: &str, reason: &str) -> Result<(), NodeError> {
         let free_id =
@@ -92,13 +108,6 @@ impl OfflineCluster {
             until: None,
         };
         let lock = LockCommand::Add { actor: actor.to_owned(), terms };
-        // The lost nodes may have kept the cluster at a version without locks.
-        if self.cluster.read(State::version) < LOCKS {
-            let software = version::software();
-            let version = MAX_CLUSTER_VERSION;
-            let start = Command::NodeStart { software, start: self.started, speaks: version };
-            self.commit(&[start, Command::Version { version }]).await?;
-        }
         match self.commit(&[lock.into()]).await?.as_slice() {
             [CommandResult::Put { .. }] => Ok(()),
             other => {

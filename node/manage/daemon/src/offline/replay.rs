@@ -1,17 +1,21 @@
-//! Accounts for the records that are newer than an archive's rows, before they are restored.
+//! Accounts for the records that a state lacks: those after the rows of a backup or an archive, and
+//! those that an archive has beyond a survivor's.
 //!
-//! Calls charge their quotas, labels and marks, erasures and quarantines take effect, and each
-//! administrative change is listed and gets a lock. The state machine applies all that in memory.
+//! Calls charge their quotas, labels and marks. Erasures, quarantines and the changes that take
+//! access away take effect. Any other administrative change is listed and gets a lock. The state
+//! machine applies all that in memory.
 //! Records that no checkpoint covers may be forged, so they can only restrict.
 
 mod erasures;
 mod legacy;
 mod listing;
 mod locks;
+mod restrictions;
 mod tools;
 mod usage;
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::path::Path;
 
 use serde::Serialize;
@@ -30,7 +34,7 @@ use tollbook_state::{CommandResult, EntryMeta, Payload, State, codec};
 
 use self::legacy::LegacyReplay;
 use self::usage::{PendingUsage, ReplayedIntent};
-use super::restore::ACTOR;
+use super::ACTOR;
 
 /// Why the records could not be replayed.
 #[derive(Debug, Error)]
@@ -57,10 +61,20 @@ pub struct MissingChange {
     pub repeat: String,
 }
 
-/// The records of an archive that its state does not include.
+/// What a replay has done, and what it could not do.
+#[derive(Clone, Debug, Default)]
+pub struct Replayed {
+    /// The changes that took access away, and are in force.
+    pub applied: Vec<RecordedChange>,
+    pub missing: Vec<MissingChange>,
+    /// The expiry of each mark that the state could not take.
+    pub lost_marks: Vec<Micros>,
+}
+
+/// The records that a state does not include.
 #[derive(Clone, Copy, Debug)]
 pub struct LaterRecords<'a> {
-    /// The unpacked and verified archive.
+    /// A verified backup, or the unpacked and verified archive.
     pub log: &'a Path,
     /// The size of the newest accepted checkpoint.
     pub signed: u64,
@@ -69,13 +83,32 @@ pub struct LaterRecords<'a> {
     pub legacy_secrets: Option<u64>,
 }
 
-/// Applies the records after `state` to it, and returns the changes that it still lacks.
-pub fn replay(
-    state: &mut State,
-    later: LaterRecords<'_>,
-) -> Result<Vec<MissingChange>, ReplayError> {
+/// Applies the records after `state` to it.
+pub fn replay(state: &mut State, later: LaterRecords<'_>) -> Result<Replayed, ReplayError> {
     let first = state.head().map_or(0, tollbook_audit::Head::size);
-    let mut replay = StateReplay::new(state)?;
+    let mut replay = StateReplay::new(state);
+    // The recorded changes had their approvals.
+    replay.set_two_person(TwoPersonMode::Never)?;
+    replay_from(&mut replay, later, first)
+}
+
+/// Returns the commands that give a running cluster with this state the records from `first` on.
+/// They leave two-person approval on, because a crash between them must not.
+pub fn replay_commands(
+    mut state: State,
+    later: LaterRecords<'_>,
+    first: u64,
+) -> Result<(Replayed, Vec<Command>), ReplayError> {
+    let mut replay = StateReplay::new(&mut state);
+    let replayed = replay_from(&mut replay, later, first)?;
+    Ok((replayed, replay.commands))
+}
+
+fn replay_from(
+    replay: &mut StateReplay<'_>,
+    later: LaterRecords<'_>,
+    first: u64,
+) -> Result<Replayed, ReplayError> {
     if let Some(secrets) = later.legacy_secrets {
         let mut legacy = LegacyReplay::new(secrets);
         // Texts and renames stand after the records that depend on them.
@@ -135,17 +168,21 @@ struct StateReplay<'a> {
     /// Whether changes are rebuilt, and not only listed.
     is_legacy: bool,
     legacy: LegacyReplay,
-    /// Off during the replay, because the recorded changes had their approvals.
+    /// The setting at the end of the replay.
     two_person: TwoPersonMode,
     usage: PendingUsage,
     /// For each user, a revoked grant through which the state knows the user.
     stand_ins: BTreeMap<String, GrantId>,
     missing: Vec<(MissingChange, Option<LockTarget>)>,
+    applied: Vec<RecordedChange>,
+    lost_marks: Vec<Micros>,
+    /// All that the state has accepted.
+    commands: Vec<Command>,
 }
 
 impl<'a> StateReplay<'a> {
-    fn new(state: &'a mut State) -> Result<Self, ReplayError> {
-        let mut replay = Self {
+    fn new(state: &'a mut State) -> Self {
+        Self {
             t: state.now(),
             two_person: state.two_person(),
             state,
@@ -154,9 +191,10 @@ impl<'a> StateReplay<'a> {
             usage: PendingUsage::default(),
             stand_ins: BTreeMap::new(),
             missing: Vec::new(),
-        };
-        replay.set_two_person(TwoPersonMode::Never)?;
-        Ok(replay)
+            applied: Vec::new(),
+            lost_marks: Vec::new(),
+            commands: Vec::new(),
+        }
     }
 
     fn record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
@@ -173,7 +211,8 @@ impl<'a> StateReplay<'a> {
         } else if RecordKind::Admin.is_of(record) {
             let change = RecordedChange::parse(index, record)?;
             self.advance_to(change.t)?;
-            let result = if self.is_legacy { self.rebuild(&change)? } else { self.list(&change)? };
+            let result =
+                if self.is_legacy { self.rebuild(&change)? } else { self.signed_change(&change)? };
             self.note(change, result);
             Ok(())
         } else {
@@ -238,9 +277,9 @@ impl<'a> StateReplay<'a> {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Vec<MissingChange>, ReplayError> {
+    fn finish(&mut self) -> Result<Replayed, ReplayError> {
         let mut missing = Vec::new();
-        for (mut change, target) in std::mem::take(&mut self.missing) {
+        for (mut change, target) in take(&mut self.missing) {
             if let Some(target) = target {
                 let lock = self.lock_for_repair(target, &change.change)?;
                 change.disabled = lock.map(|id| format!("the calls that lock {id} stops"));
@@ -248,7 +287,11 @@ impl<'a> StateReplay<'a> {
             missing.push(change);
         }
         self.set_two_person(self.two_person)?;
-        Ok(missing)
+        Ok(Replayed {
+            applied: take(&mut self.applied),
+            missing,
+            lost_marks: take(&mut self.lost_marks),
+        })
     }
 
     fn set_two_person(&mut self, setting: TwoPersonMode) -> Result<(), ReplayError> {
@@ -266,13 +309,17 @@ impl<'a> StateReplay<'a> {
         let (term, log_index) = last.map_or((0, 1), |it| (it.term, it.log_index + 1));
         // No real node has the number 0, so no batch of the lost cluster has this ID.
         let place = BatchId { node: 0, boot: 1, sequence: log_index };
-        let batch = codec::encode_batch(&Batch { place, commands: vec![command.into()] });
+        let batch = Batch { place, commands: vec![command.into()] };
         let meta = EntryMeta { term, log_index, node: place.node, stamp: Some(self.t) };
-        let receipts = self.state.apply(meta, Payload::Batch(&batch)).receipts;
-        matches!(
-            receipts.and_then(|it| it.results.into_iter().next()),
+        let effects = self.state.apply(meta, Payload::Batch(&codec::encode_batch(&batch)));
+        let is_accepted = matches!(
+            effects.receipts.and_then(|it| it.results.into_iter().next()),
             Some(CommandResult::Put { .. } | CommandResult::Recorded { .. })
-        )
+        );
+        if is_accepted {
+            self.commands.extend(batch.commands);
+        }
+        is_accepted
     }
 
     /// [`ChangeResult::Done`] if there is a command and the state accepts it.

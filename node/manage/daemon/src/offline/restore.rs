@@ -24,13 +24,18 @@ use tollbook_state::{
 use tollbook_upstream::vault::VaultError;
 
 use crate::node::NodeError;
+use crate::offline::ACTOR;
 use crate::offline::backup::{Backup, BackupError};
 use crate::offline::local_store::{OfflineCluster, storage};
+use crate::offline::replay::Replayed;
 
 mod credentials;
+mod losses;
 mod objects;
 
 pub use self::credentials::RestoreKey;
+pub use self::losses::{credential_set_by, describe_loss};
+use self::losses::{has_payload_secret, keeps_marks, lost_mark_commands, lost_marks};
 use self::objects::{
     connectors, destinations, grant, inventories, legal_holds, locks, parts, policy, quotas, roles,
     server, shadow, sign_in_rules, software, sso_users, sums, turn, two_person, users,
@@ -42,8 +47,9 @@ const LOCK_MARGIN_US: u64 = 3_600_000_000;
 /// How many of the backup's day keys are in memory at a time.
 const DAY_KEYS_AT_ONCE: usize = 1 << 20;
 
-/// The actor of the changes in the new log.
-pub(super) const ACTOR: &str = "restore";
+const ACCEPT_LOSS: &str = "to go on without them, add `--accept-loss`";
+const GIVE_KEY: &str = "give the old cluster's key with `--recovery-key` or `--seal-key`, or \
+                        accept the loss with `--accept-loss`";
 
 /// How a restore treats the backup's grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +66,10 @@ pub struct RestoreChoices<'a> {
     pub grants: Grants,
     /// Decrypts the backup's credentials, which are otherwise lost.
     pub key: Option<&'a RestoreKey>,
-    /// Whether the new cluster starts with all calls locked.
-    pub is_locked: bool,
+    /// Whether the restore goes on although it loses credentials or marks.
+    pub accepts_loss: bool,
+    /// The result of replaying the records after the backup's state.
+    pub replayed: &'a Replayed,
 }
 
 /// Why nothing was restored. The directory is unchanged.
@@ -76,13 +84,15 @@ pub enum RestoreError {
     /// No signed checkpoint covers the backup's audit log.
     #[error("no signed checkpoint covers the backup's audit log; use another backup")]
     NoCheckpoint,
+    #[error("the restore would lose {what}; {advice}")]
+    Loss { what: String, advice: &'static str },
     /// The new audit log cannot be started or written.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The given key does not decrypt the credentials.
     #[error(
-        "the key does not decrypt the backup's credentials; omit the key to restore everything \
-         else"
+        "the key does not decrypt the backup's credentials; to restore everything else, omit the \
+         key and add `--accept-loss`"
     )]
     Credentials(#[from] VaultError),
     /// The state machine rejected a command.
@@ -134,6 +144,24 @@ pub async fn restore(
     let choices = RestoreChoices { key: backup.state.vault().and(choices.key), ..choices };
     let open = choices.key.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
+    let is_restored = |one: &Credential| open.is_some() && one.has_value();
+    let lost = credentials::names(&backup.state, |one| !is_restored(one));
+    if !choices.accepts_loss {
+        let mut credentials = lost.clone();
+        let missing = choices.replayed.missing.iter().map(|missing| &missing.change);
+        credentials.extend(missing.filter_map(credential_set_by));
+        let marks = lost_marks(
+            &backup.state,
+            has_payload_secret(&backup.state, choices.key),
+            choices.replayed,
+            now,
+        )
+        .len();
+        if let Some(what) = describe_loss(credentials, marks) {
+            let advice = if choices.key.is_some() { ACCEPT_LOSS } else { GIVE_KEY };
+            return Err(RestoreError::Loss { what, advice });
+        }
+    }
     let (making, _mark) = DataDirBuilder::begin_restore(root, &config.node.name)?;
     let keys = ClusterKeys::for_first_node(config)?;
     // Create a data key even without credentials, because users who sign in bring tokens to
@@ -159,10 +187,9 @@ pub async fn restore(
     alone.close().await;
     let restored = restored?;
     making.finish(config, &keys)?;
-    let is_restored = |one: &Credential| open.is_some() && one.has_value();
     Ok(Restored {
         credentials: credentials::names(&backup.state, is_restored).len(),
-        lost: credentials::names(&backup.state, |one| !is_restored(one)),
+        lost,
         ..restored
     })
 }
@@ -176,8 +203,7 @@ async fn take_over(
 ) -> Result<Restored, RestoreError> {
     let state = &backup.state.with_current_defaults();
     let grants = choices.grants;
-    let mut secrets = state.credentials().filter(|one| one.payload_generation().is_some());
-    let has_key = choices.key.is_some() && secrets.all(Credential::has_value);
+    let has_key = has_payload_secret(state, choices.key);
     let software = version::software;
     let begin = [
         Command::Genesis(genesis),
@@ -210,9 +236,9 @@ async fn take_over(
             refused.extend(put_sealed_keys(alone, backup, &source.live).await?);
         }
     }
-    if choices.is_locked {
-        alone.lock_all(ACTOR, "restored from a backup or an archive").await?;
-    }
+    let lost_marks = lost_marks(state, has_key, choices.replayed, now);
+    put(alone, "the lost marks", &lost_mark_commands(state, &lost_marks, now)).await?;
+    alone.lock_all(ACTOR, "restored from a backup or an archive").await?;
     // A refused row may have been a restriction. But a restore that fails helps nobody, so an
     // administrator decides.
     for what in &refused {
@@ -231,7 +257,7 @@ async fn take_over(
         lost_day_keys: source.lost_day_keys(),
         known_values: if has_key { values } else { 0 },
         lost_known_values: if has_key { 0 } else { values },
-        lost_marks: state.marks().filter(|it| now < it.until && !source.keeps_marks()).count(),
+        lost_marks: lost_marks.len(),
         refused,
         ..Restored::default()
     })
@@ -266,10 +292,6 @@ impl RestoreSource<'_> {
             return Vec::new();
         }
         self.state.set_commands(ACTOR, |it| self.keeps_sets_of(it))
-    }
-
-    fn keeps_marks(&self) -> bool {
-        self.has_key && self.state.holder_key(SetHolder::Marks).is_some()
     }
 
     fn team_objects(&self) -> Vec<Command> {
@@ -325,7 +347,9 @@ impl RestoreSource<'_> {
             RowKind::Scim => ("a SCIM user", state.scim_commands(self.grants == Grants::Keep)),
             RowKind::Lock => ("a lock", locks(state, self.now)),
             RowKind::KnownValue => ("a known value", self.known_values()),
-            RowKind::Mark if self.keeps_marks() => ("a mark", state.mark_commands(ACTOR, self.now)),
+            RowKind::Mark if keeps_marks(state, self.has_key) => {
+                ("a mark", state.mark_commands(ACTOR, self.now))
+            }
             RowKind::Check => ("an external check", state.check_commands(ACTOR)),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.

@@ -7,7 +7,10 @@ use tollbook_audit::layout;
 use tollbook_control::dir::write_atomically;
 use tollbook_daemon::offline::backup::BackupError;
 
-use super::{CreateError, LOG, copy_segments, keep_note, make_folders, size_of_note, write_tiles};
+use super::{
+    CreateError, LOG, copy_segments, extend_last_segment, keep_note, make_folders, size_of_note,
+    write_tiles,
+};
 use crate::client::AdminClient;
 
 /// The number of records that the node's newest checkpoint covers.
@@ -32,6 +35,10 @@ pub(crate) fn update(
     parts.segments.extend(added);
     let newest = parts.checkpoint.as_deref().ok_or(BackupError::Short)?;
     let (first, end) = (parts.segments.first().copied(), size_of_note(newest)?);
+    if !extend_last_segment(client, root, &parts.segments, end)? {
+        let what = "the node's audit log has changed during the download".to_owned();
+        return Err(BackupError::StateDiffers { what }.into());
+    }
     copy_segments(client, root, &parts.segments, end, &mut tell)?;
     keep_note(root, newest)?;
     let write = |path: &Path, text: &str| write_atomically(path, text.as_bytes(), 0o600);

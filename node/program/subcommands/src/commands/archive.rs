@@ -61,8 +61,9 @@ pub(super) enum ArchiveCommand {
     /// Create a new cluster from the archive, after the loss of every node
     ///
     /// The new cluster starts with all calls locked. The command loads the rows of the last upload,
-    /// and lists each later change with a lock of its own. Without --recent, it needs room for the
-    /// whole log in `TMPDIR`. After an interruption, repeat it to resume.
+    /// applies the later changes that take access away, and lists each other one with a lock of its
+    /// own. Without --recent or --accept-loss, it needs room for the whole log in `TMPDIR`. After
+    /// an interruption, repeat it to resume.
     #[command(after_help = "Example:\n  \
         tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent")]
     Restore {
@@ -73,10 +74,6 @@ pub(super) enum ArchiveCommand {
         /// Verify only the newest rows and the records after them, however old the audit log is
         #[arg(long)]
         recent: bool,
-        /// If objects are damaged, restore the last good point and say what is lost; implies
-        /// --recent
-        #[arg(long)]
-        accept_loss: bool,
         /// Trust file with the accepted signing keys [default: the archive's own]
         #[arg(long, value_name = "FILE")]
         trust: Option<PathBuf>,
@@ -116,9 +113,10 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
             out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
         }
-        ArchiveCommand::Restore { source, cluster, recent, accept_loss, trust } => {
+        ArchiveCommand::Restore { source, cluster, recent, trust } => {
             let has_key = cluster.key()?.is_some();
-            let wishes = RestoreWishes { is_recent: recent, has_key, accepts_loss: accept_loss };
+            let wishes =
+                RestoreWishes { is_recent: recent, has_key, accepts_loss: cluster.accept_loss };
             restore(source.open(cluster.config.as_deref(), trust)?, *cluster, wishes, output)
         }
         ArchiveCommand::Drill(args) => drill::run(args, output),
@@ -140,9 +138,8 @@ fn restore(
     let folder = ResumableFolder::open(source.archive.log())?;
     source.archive = source.archive.cached_in(folder.path());
     let read = source.read_to_restore(&folder.unpacked(), wishes);
-    let restored = read.and_then(|(backup, missing)| {
-        create_cluster(&backup, cluster, (true, Some(missing)), output)
-    });
+    let restored =
+        read.and_then(|(backup, replayed)| create_cluster(&backup, cluster, replayed, output));
     // After a finding, the next attempt must see what the archive has by then.
     folder.close(restored.as_ref().is_err_and(|failure| failure.exit() != Exit::Negative));
     restored?;

@@ -16,15 +16,17 @@ use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
 use tollbook_control::doctor::recovery;
 use tollbook_daemon::offline::backup::{self, BackupError};
-use tollbook_daemon::offline::replay::MissingChange;
+use tollbook_daemon::offline::replay::{LaterRecords, MissingChange, Replayed, replay};
 use tollbook_daemon::offline::restore::{
     self, Grants, RestoreChoices, RestoreError, RestoreKey, Restored,
 };
 use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::token::{Token, TokenClass};
+use tollbook_state::command::LOCKS;
 use tollbook_tokens::files::SecretFileError;
 
 use super::init::{address, listen, log_origin};
+use super::replayed::{applied_rows, missing_rows};
 use super::run::{failure, of_node, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::backup::{CreateError, archive, create};
@@ -70,19 +72,20 @@ pub(super) struct BackupVerifyArgs {
 ///
 /// The new cluster has new keys, a new admin token and a new audit log, which refers to the last
 /// checkpoint of the old one. Retain the backup: it holds the old audit log and its payloads.
-/// `tollbook.toml` is not restored.
+/// It starts with all calls locked. `tollbook.toml` is not restored.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
-    tollbook backup restore /backups/2027-01-31 --dir /var/lib/tollbook --grants keep --locked")]
+    tollbook backup restore /backups --dir /var/lib/tollbook --grants keep \
+    --recovery-key recovery.key")]
 pub(super) struct Restore {
     /// Backup directory, or `-` to read a tar archive of it from stdin
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
     #[command(flatten)]
     cluster: NewClusterArgs,
-    /// Lock all calls until an administrator has checked the node and removes the lock
-    #[arg(long)]
-    locked: bool,
+    /// Every restore locks all calls
+    #[arg(long = "locked", hide = true)]
+    _locked: bool,
     /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
@@ -108,6 +111,10 @@ pub(super) struct NewClusterArgs {
     /// The old cluster's recovery key, as an alternative to --seal-key
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
+    /// Go on although credentials or marks are lost, or an archive's objects are damaged; rules on
+    /// lost marks then deny
+    #[arg(long)]
+    pub(super) accept_loss: bool,
     /// Prefix of the log ID; it cannot be changed later [default: as in the backup]
     #[arg(long, value_name = "NAME")]
     origin: Option<String>,
@@ -185,9 +192,10 @@ struct RestoredNode {
     trust_policy: String,
     state_signed: bool,
     not_checked: Vec<String>,
-    /// From an archive: the recorded changes that could not be rebuilt.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    missing_changes: Option<Vec<MissingChange>>,
+    /// The recorded changes after the state that took access away, and are in force.
+    applied_changes: Vec<RecordedChange>,
+    /// The other recorded changes after the state.
+    missing_changes: Vec<MissingChange>,
     /// The kinds of rows that the new cluster has refused. Each has a lock on all calls.
     not_restored: Vec<String>,
     next_steps: Vec<String>,
@@ -299,8 +307,16 @@ pub(super) fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'st
 }
 
 fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
-    let backup = backup::open_backup(&restore.backup, restore.trust).map_err(of_backup)?;
-    create_cluster(&backup, restore.cluster, (restore.locked, None), output)?;
+    let mut backup = backup::open_backup(&restore.backup, restore.trust).map_err(of_backup)?;
+    let later =
+        LaterRecords { log: &restore.backup, signed: backup.signed(), legacy_secrets: None };
+    // An older state takes no lock, which a change that cannot be replayed needs.
+    let replayed = match backup.state.version() >= LOCKS {
+        true => replay(&mut backup.state, later),
+        false => Ok(Replayed::default()),
+    };
+    let replayed = replayed.map_err(|error| failure("TB-BACKUP", Exit::Inconclusive, error))?;
+    create_cluster(&backup, restore.cluster, replayed, output)?;
     note("retain the backup, which holds the old audit log");
     Ok(Exit::Done)
 }
@@ -309,7 +325,7 @@ fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
 pub(super) fn create_cluster(
     backup: &backup::Backup,
     restore: NewClusterArgs,
-    (is_locked, missing_changes): (bool, Option<Vec<MissingChange>>),
+    replayed: Replayed,
     output: Output,
 ) -> Result<(), Failure> {
     let (former, opens) = (origin(backup), restore.key()?);
@@ -321,16 +337,20 @@ pub(super) fn create_cluster(
         GrantRestoreMode::Keep => Grants::Keep,
         GrantRestoreMode::Drop => Grants::Drop,
     };
-    let with = RestoreChoices { grants, key: opens.as_ref(), is_locked };
+    let with = RestoreChoices {
+        grants,
+        key: opens.as_ref(),
+        accepts_loss: restore.accept_loss,
+        replayed: &replayed,
+    };
     let restoring = restore::restore(backup, with, &restore.dir, &config, warn);
     let restored = runtime()?.block_on(restoring).map_err(of_restore)?;
     let dir = Dir::at(&restore.dir);
     let shown = restore.dir.display();
     let mut serve = format!("tollbook serve --dir {shown}");
     serve.extend(restore.config.map(|file| format!(" --config {}", file.display())));
-    let is_locked = is_locked || !restored.refused.is_empty();
     let mut next_steps = vec![format!("start the node with `{serve}`")];
-    next_steps.extend(recovery::next_steps(1, is_locked));
+    next_steps.extend(recovery::next_steps(1));
     let made = RestoredNode {
         dir: shown.to_string(),
         origin: config.cluster.origin,
@@ -349,7 +369,8 @@ pub(super) fn create_cluster(
         trust_policy: dir.trust_policy().display().to_string(),
         state_signed: backup.is_state_signed,
         not_checked: backup.not_checked(),
-        missing_changes,
+        applied_changes: replayed.applied,
+        missing_changes: replayed.missing,
         not_restored: restored.refused,
         next_steps,
     };
@@ -363,10 +384,8 @@ pub(super) fn create_cluster(
             undefined.join(", ")
         ));
     }
-    advise(&made, grants, opens.is_some(), &time(backup.state.now()));
-    if is_locked {
-        warn("all calls are locked");
-    }
+    advise(&made, grants, opens.is_some(), &time(backup.report.last_us));
+    warn("all calls are locked");
     for (done, step) in made.next_steps.iter().enumerate() {
         note(&format!("next step {}: {step}", done + 1));
     }
@@ -387,20 +406,9 @@ fn restored_rows(made: &RestoredNode) -> Vec<(&'static str, String)> {
         ("admin token", made.admin_token_file.clone()),
         ("trust file", made.trust_policy.clone()),
     ];
-    rows.extend(missing_rows(made.missing_changes.as_deref().unwrap_or_default()));
+    rows.extend(applied_rows(&made.applied_changes));
+    rows.extend(missing_rows(&made.missing_changes));
     rows.extend(made.not_restored.iter().map(|what| ("not restored", what.clone())));
-    rows
-}
-
-pub(super) fn missing_rows(changes: &[MissingChange]) -> Vec<(&'static str, String)> {
-    let mut rows = Vec::new();
-    for MissingChange { change, disabled, repeat } in changes {
-        let RecordedChange { time, actor, action, .. } = change;
-        let (subject, summary) = (change.subject(), change.summary());
-        rows.push(("missing change", format!("{time} {actor}: {action} {subject} {summary}")));
-        rows.extend(disabled.clone().map(|what| ("  disabled", what)));
-        rows.push(("  to repeat", repeat.clone()));
-    }
     rows
 }
 
@@ -411,7 +419,8 @@ pub(super) fn restore_temporarily(
     dir: &Path,
 ) -> Result<Restored, Failure> {
     let config = first_node_config("drill")?;
-    let with = RestoreChoices { grants: Grants::Keep, key, is_locked: true };
+    let replayed = &Replayed::default();
+    let with = RestoreChoices { grants: Grants::Keep, key, accepts_loss: true, replayed };
     runtime()?.block_on(restore::restore(backup, with, dir, &config, warn)).map_err(of_restore)
 }
 
@@ -470,8 +479,8 @@ fn advise(made: &RestoredNode, grants: Grants, has_key: bool, taken: &str) {
     }
     if made.lost_marks > 0 {
         warn(&format!(
-            "marks were not restored ({}), {cause}; rules with `marked` do not see the calls \
-             from before the restore",
+            "marks were not restored ({}), {cause}; rules with `marked` deny until you accept \
+             that with `tollbook policy reset-mark`",
             made.lost_marks
         ));
     }
@@ -482,16 +491,13 @@ fn advise(made: &RestoredNode, grants: Grants, has_key: bool, taken: &str) {
              recovery-key`, and keep the old one for the old audit log",
         );
     }
-    if made.missing_changes.is_some() {
-        return note("calls and changes after the archive's last record are lost");
-    }
     if grants == Grants::Keep && made.grants > 0 {
         warn(&format!(
             "grants that were revoked after {taken} are active again; review `tollbook grant list` \
              before you let clients connect"
         ));
     }
-    note(&format!("quota usage after {taken} is not counted"));
+    note(&format!("calls and changes after the last record, of {taken}, are lost"));
 }
 
 /// Reads the key that decrypts a backup's secrets, from `--seal-key` or `--recovery-key`.
@@ -529,6 +535,7 @@ pub(super) fn of_backup(error: BackupError) -> Failure {
         BackupError::AuditLog { ref report, .. } if report.exit_code(Strictness::Lenient) == 3 => {
             ("TB-BACKUP-TAMPERED", Exit::Negative)
         }
+        BackupError::NodeLostRecords { .. } => ("TB-BACKUP-AHEAD", Exit::Negative),
         BackupError::Short => ("TB-BACKUP-SHORT", Exit::Temporary),
         BackupError::AuditLog { .. }
         | BackupError::Damaged { .. }
@@ -548,6 +555,7 @@ fn of_restore(error: RestoreError) -> Failure {
         RestoreError::Dir(error) => Failure::Dir(error),
         RestoreError::Node(error) => of_node(error),
         error @ RestoreError::Credentials(_) => failure("TB-BACKUP", Exit::NotFound, error),
+        error @ RestoreError::Loss { .. } => failure("TB-RESTORE-LOSS", Exit::Usage, error),
         error @ RestoreError::NoCheckpoint => failure("TB-BACKUP", Exit::Inconclusive, error),
         error @ RestoreError::Refused { .. } => failure("TB-RESTORE", Exit::Failed, error),
     }

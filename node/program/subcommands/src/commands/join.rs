@@ -8,8 +8,8 @@ use serde::Serialize;
 use tollbook_control::cluster::join_token::Invitation;
 use tollbook_control::cluster::joining::{self, Joiner, JoiningError};
 use tollbook_control::config::{Address, Config};
-use tollbook_control::dir::{DataDirBuilder, read_value};
-use tollbook_raft::{CertError, PeerKey};
+use tollbook_control::dir::{DataDirBuilder, Dir, read_value};
+use tollbook_raft::CertError;
 
 use super::init::{address, listen};
 use super::run::{failure, runtime};
@@ -18,7 +18,7 @@ use super::{Exit, Failure, Output, note, out};
 /// Create the data directory for a node that joins an existing cluster
 ///
 /// Start the node with `serve`, then make it a voter with `cluster promote`. `tollbook.toml` is not
-/// copied from the other nodes.
+/// copied from the other nodes. After an interruption, repeat the same command.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
     tollbook join 10.0.0.1:7302 --dir /var/lib/tollbook --token-file join.token \
@@ -67,13 +67,14 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
     let invitation =
         Invitation::parse(&text).map_err(|error| failure("TB-JOIN-TOKEN", Exit::Usage, error))?;
     let mut config = Config::default();
-    config.node.name = match join.name {
+    let interrupted = Dir::at(&join.dir);
+    let is_repeated = interrupted.is_joining();
+    config.node.name = match join.name.or_else(|| name_in(&interrupted)) {
         Some(name) => name,
         None => random_name()?,
     };
     config.listen = listen(join.listen, join.admin, join.peer, join.advertise_peer)?;
-    let making = DataDirBuilder::begin(&join.dir, &config.node.name)?;
-    let key = PeerKey::generate().map_err(unusable)?;
+    let (making, key, _lock) = DataDirBuilder::resume(&join.dir, &config.node.name)?;
     let listens = &config.listen;
     let peer = listens.advertise_peer.as_ref().unwrap_or(&listens.peer);
     let joiner = Joiner {
@@ -84,7 +85,20 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         key: &key,
     };
     let at = join.cluster.to_string();
-    let welcome = runtime()?.block_on(joining::ask(&at, &invitation, &joiner)).map_err(refused)?;
+    let welcome = match runtime()?.block_on(joining::ask(&at, &invitation, &joiner)) {
+        Ok(welcome) => welcome,
+        Err(error) if error.is_outcome_unknown() => {
+            note("the outcome is unknown; repeat the same command, which uses the same keys");
+            return Err(failure("TB-JOIN-UNREACHABLE", Exit::Temporary, error));
+        }
+        Err(error) => {
+            // The cluster may know the keys of an earlier attempt.
+            if !is_repeated {
+                making.discard();
+            }
+            return Err(refused(error));
+        }
+    };
     let identity = welcome.identity(key).map_err(unusable)?;
     let dir = welcome.store(making, &mut config, &identity)?;
     let shown = join.dir.display();
@@ -111,6 +125,12 @@ pub(super) fn run(join: JoinCluster, output: Output) -> Result<Exit, Failure> {
         made.name
     ));
     Ok(Exit::Done)
+}
+
+/// The name of the node in a directory, which its key's name begins with.
+fn name_in(dir: &Dir) -> Option<String> {
+    let key = dir.node_key().ok()?.verifier();
+    key.name().rsplit_once('.').map(|(name, _)| name.to_owned())
 }
 
 fn random_name() -> Result<String, Failure> {

@@ -182,13 +182,3 @@ fn list(all: &[LockInfo], output: Output) -> Result<(), Failure> {
             .into()
     })
 }
-
-/// Tells the operator of a restored or recovered node how calls resume.
-pub(super) fn advise_after_recovery(is_locked: bool) {
-    if is_locked {
-        note(
-            "all calls are locked; repeat any changes that were lost, then see \
-             `tollbook lock list` and `tollbook lock remove`",
-        );
-    }
-}

@@ -51,6 +51,17 @@ pub(super) enum PolicyCommand {
         #[arg(long)]
         shadow: bool,
     },
+    /// Accept that a restore has lost a mark, so that its rules pass calls again
+    ///
+    /// Calls from before the restore can then be repeated. `tollbook status` names the lost marks.
+    /// Under two-person approval, this needs an approver, and the command exits with 75.
+    #[command(after_help = "Example:\n  tollbook policy reset-mark paid")]
+    ResetMark {
+        /// The mark's name in the policies
+        name: String,
+        #[command(flatten)]
+        node: NodeArgs,
+    },
     /// Print a default-deny policy for a server's tools
     ///
     /// The policy goes to stdout, and a summary of what each tool may do to stderr.
@@ -230,6 +241,15 @@ struct AppliedPolicy {
 }
 
 /// `asked` is the `--output` flag, if given; `form` is the same with its default applied.
+fn reset_mark(name: &str, node: NodeArgs, output: Output) -> Result<Exit, Failure> {
+    let mark: tollbook_api::LostMark = node.client()?.delete(&["lost-marks", name])?;
+    match output {
+        Output::Table => out::line(&format!("the rules on `{}` pass calls again", mark.name))?,
+        Output::Json | Output::Jsonl => out::json(&mark)?,
+    }
+    Ok(Exit::Done)
+}
+
 pub(super) fn run(
     policy: PolicyCommand,
     form: OutputForm,
@@ -252,6 +272,7 @@ pub(super) fn run(
         PolicyCommand::Import(asked) => cedar::import(&asked, form.plain()?),
         PolicyCommand::Replay(asked) => replay::run(asked, form.plain()?),
         PolicyCommand::TwoPersonMode(asked) => two_person::run(asked, form.plain()?),
+        PolicyCommand::ResetMark { name, node } => reset_mark(&name, node, form.plain()?),
         PolicyCommand::List(PolicyListArgs { node }) => list(node, form.plain()?),
         PolicyCommand::Show { policy, revision } => show(policy, revision, form.plain()?),
         PolicyCommand::Rollback { policy, revision } => rollback(policy, revision, form.plain()?),

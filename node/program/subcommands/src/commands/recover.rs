@@ -1,10 +1,13 @@
 //! `tollbook recover`: turns one surviving node into a cluster after permanent loss of quorum.
 
+mod lost;
+
 use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use tollbook_audit::Head;
 use tollbook_base::times::time;
 use tollbook_control::dir::Dir;
 use tollbook_daemon::node::NodeError;
@@ -13,18 +16,23 @@ use tollbook_raft::{StartError, Survivor};
 use tollbook_state::CommandResult;
 use tollbook_state::command::Command;
 use tollbook_state::limits::NAME_BYTES;
+use tollbook_upstream::with_causes;
 
+use self::lost::LostEvidence;
 use super::run::{failure, of_node, runtime};
-use super::{Exit, Failure, lock, note, out, warn};
+use super::{Exit, Failure, note, out, warn};
+
+const ACTOR: &str = "recover";
 
 /// Recover a cluster from one surviving node after permanent loss of quorum
 ///
 /// Stop the node first. All other nodes are removed, and data that only they had is lost. Make sure
-/// that none of them still runs: it would form a second cluster with the same keys. You confirm by
-/// typing the cluster's log ID. The recovery is recorded in the audit log.
+/// that none of them still runs: it would form a second cluster with the same keys. The command
+/// shows what the archive has and this node lacks, and you confirm by typing the cluster's log ID.
+/// The recovery is recorded in the audit log, and the node starts with all calls locked.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
-    tollbook recover --from-survivor --locked --dir /var/lib/tollbook --reason 'fire in hall 1'")]
+    tollbook recover --from-survivor --dir /var/lib/tollbook --reason 'fire in hall 1'")]
 pub(super) struct Recover {
     /// Confirm that the other nodes are lost
     #[arg(long, required = true)]
@@ -35,9 +43,13 @@ pub(super) struct Recover {
     /// Reason to record in the audit log: one line of at most 128 bytes
     #[arg(long, value_name = "TEXT", default_value = "the other nodes are lost")]
     reason: String,
-    /// Lock all calls until an administrator has checked the node and removes the lock
+    /// Go on although the archive shows that credentials or marks are lost; rules on lost marks
+    /// then deny
     #[arg(long)]
-    locked: bool,
+    accept_loss: bool,
+    /// Every recovery locks all calls
+    #[arg(long = "locked", hide = true)]
+    _locked: bool,
 }
 
 pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
@@ -59,15 +71,33 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     let origin = &config.cluster.origin;
     note(&format!("log ID    {origin}"));
     // A new node may not have saved its state yet; all its data is then in the Raft log.
-    note(&match survivor.records {
+    note(&match survivor.state.head().map_or(0, Head::size) {
         0 => "resumes   from its Raft log".to_owned(),
         records => format!(
             "resumes   from {records} records (newest: {}) and any later entries in its Raft log",
-            time(survivor.last)
+            time(survivor.state.now())
         ),
     });
     for (node, name) in &survivor.others {
         note(&format!("removed   node {node} ({name})"));
+    }
+    let lost = LostEvidence::find(&dir, &config, &survivor.state).unwrap_or_else(|error| {
+        warn(&format!(
+            "cannot compare this node with the archive, so it is not known what the recovery \
+             loses, and no lost revocation is applied: {}",
+            with_causes(&*error)
+        ));
+        None
+    });
+    if let Some(lost) = &lost {
+        lost.print();
+        if let Some(loss) = lost.secrets(&survivor.state).filter(|_| !recover.accept_loss) {
+            let message = format!(
+                "the recovery would lose {loss}; restore from the archive with `tollbook archive \
+                 restore`, or accept the loss with `--accept-loss`"
+            );
+            return Err(failure("TB-RESTORE-LOSS", Exit::Usage, io::Error::other(message)));
+        }
     }
     note("to continue with this node alone, type the log ID shown above:");
     let mut typed = String::new();
@@ -81,32 +111,39 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
         });
     }
     survivor.go_on(&engine).map_err(of_start)?;
-    // A crash from here on leaves a lone node without a record of why; run `recover` again.
-    let record = Command::Recover { actor: "recover".to_owned(), reason: reason.clone() };
-    let recorded = runtime()?.block_on(async {
-        let alone = OfflineCluster::start(&dir, &config, (engine, lock), warn).await?;
-        let mut recorded = alone.commit(&[record]).await;
-        if recover.locked && recorded.is_ok() {
-            recorded = alone.lock_all("recover", reason).await.and(recorded);
+    // A crash from here on leaves a lone node that may not be locked; run `recover` again.
+    runtime()?.block_on(async {
+        let alone = OfflineCluster::start(&dir, &config, (engine, lock), warn).await;
+        let alone = alone.map_err(of_node)?;
+        let mut recorded = record(&alone, reason).await.map_err(of_node);
+        if let (Ok(()), Some(lost)) = (&recorded, &lost) {
+            recorded = lost.apply(&alone, &dir, &config).await;
         }
         alone.close().await;
         recorded
-    });
-    match recorded.map_err(of_node)?.as_slice() {
-        [CommandResult::Recorded { .. }] => {}
-        other => {
-            let reason = format!("{other:?}");
-            return Err(of_node(NodeError::Begin { reason }));
-        }
-    }
+    })?;
     let shown = recover.dir.display();
     out::line(&format!("node {} is now the cluster's only node", config.node.id))?;
     note(&format!(
         "start it with `tollbook serve --dir {shown}`, join new nodes, and give your auditor the \
          new trust.policy"
     ));
-    lock::advise_after_recovery(recover.locked);
+    note(
+        "all calls are locked; repeat any changes that were lost, then see `tollbook lock list` \
+         and `tollbook lock remove`",
+    );
     Ok(Exit::Done)
+}
+
+/// Records the recovery, and locks all calls.
+async fn record(alone: &OfflineCluster, reason: &str) -> Result<(), NodeError> {
+    let record = Command::Recover { actor: ACTOR.to_owned(), reason: reason.to_owned() };
+    match alone.commit(&[record]).await?.as_slice() {
+        [CommandResult::Recorded { .. }] => {}
+        other => return Err(NodeError::Begin { reason: format!("{other:?}") }),
+    }
+    alone.raise_version().await?;
+    alone.lock_all(ACTOR, reason).await
 }
 
 fn of_start(error: StartError) -> Failure {

@@ -165,8 +165,8 @@ impl State {
         Ok(())
     }
 
-    /// Names failed checks in denials, and denies the calls whose user has no room for their marks.
-    /// No call is admitted without all of its decisions.
+    /// Names failed checks in denials. Denies the calls that test a lost mark, and those whose user
+    /// has no room for their marks. No call is admitted without all of its decisions.
     pub(super) fn apply_facts(
         &self,
         grant: &Grant,
@@ -178,6 +178,17 @@ impl State {
             let Some(facts) = parts.facts_of(element.call) else { continue };
             if let EvaluatedElement::Deny(denial) = evaluated {
                 name_failed_check(denial, facts);
+                continue;
+            }
+            if let Some((_, rule)) = parts.lost_marks.iter().find(|it| it.0 == element.call) {
+                let cause = Cause::Rule { rule: *rule, indeterminate: false };
+                // The rule's own message would say that the mark exists.
+                *evaluated = EvaluatedElement::Deny(DenialDetails {
+                    reason: Some("marks_lost"),
+                    message: None,
+                    hint: None,
+                    ..cause_ruling(&self.stack_of(grant), element, cause, 0)?
+                });
                 continue;
             }
             for left in facts.marks.iter().flat_map(|used| &used.left) {

@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
 
-use tollbook_archive::{Archive, ArchivedFile, RangeReader};
+use tollbook_archive::{Archive, ArchiveWriter, ArchivedFile, RangeReader};
 use tollbook_audit::dir::{full_tiles, segments};
 use tollbook_audit::frame::FRAME_BYTES_MAX;
 use tollbook_audit::layout::{SEGMENTS, segment_name};
@@ -32,6 +32,7 @@ impl EvictedLog {
     /// directory, and `previous` the hash of the newest page.
     pub fn add_page(
         &self,
+        writer: &ArchiveWriter,
         log: &Path,
         records: &Range<u64>,
         previous: Option<Hash>,
@@ -39,13 +40,13 @@ impl EvictedLog {
         if self.catalog()?.block_count() >= CATALOG_BLOCKS_MAX {
             return Err(EvictionError::Full);
         }
-        let archive = self.archive()?;
+        let archive = writer.archive();
         let (mut blocks, mut before) = (Vec::new(), records.start);
         let mut ends = segments(log)?;
         ends.retain(|first| records.start < *first && *first <= records.end);
         for end in ends {
             let compared = describe_segment(log, &(before..end)).and_then(|new| {
-                compare(&archive, log, new.iter())?;
+                compare(archive, log, new.iter())?;
                 Ok(new)
             });
             match compared {
@@ -63,13 +64,13 @@ impl EvictedLog {
             return Err(EvictionError::Local(records.start));
         }
         for (name, hashes) in full_tiles(log, &(records.start..before))? {
-            archive.put_index(&tile_object(name), hashes.as_flattened())?;
+            writer.put_index(&tile_object(name), hashes.as_flattened())?;
         }
         let page = serde_json::to_vec(&CatalogPage { previous, blocks });
         let page = page.map_err(io::Error::from)?;
         let hash = *blake3::hash(&page).as_bytes();
         let name = page_object(&hash);
-        archive.put_index(&name, &page)?;
+        writer.put_index(&name, &page)?;
         if archive.index(&name)? != Some(page) {
             return Err(EvictionError::Page(name));
         }

@@ -2,7 +2,7 @@
 
 use tollbook_audit::commitment::{MARK, value_hash};
 use tollbook_audit::limits::CHECKS_MAX;
-use tollbook_policy::{CallMarks, CheckQuestion, Deferred, MarkTest, Permit};
+use tollbook_policy::{CallMarks, CheckQuestion, Deferred, MarkTest, Permit, team_of_set};
 use tollbook_state::State;
 use tollbook_state::command::{
     CheckAnswer, CheckDecision, GrantId, Handle, LeftMarks, MarkUse, RuleFacts, TestedMarks,
@@ -24,6 +24,8 @@ pub(crate) struct PendingFacts {
     /// The checks' reasons. The ledger encrypts them.
     pub(crate) reasons: String,
     pub(crate) found: RuleFacts,
+    /// The row of a rule that tests a lost mark.
+    pub(super) lost_mark: Option<u32>,
 }
 
 impl PendingFacts {
@@ -83,6 +85,17 @@ impl CallDecision {
             Some(MarkUse { key: key.stored.id, left: left.collect(), tested: tested.collect() });
     }
 
+    /// Notes a rule that cannot be evaluated, because a restore has lost the marks that it tests.
+    pub(crate) fn find_lost_mark(&mut self, lost: &[String]) {
+        let Some(facts) = &mut self.facts else { return };
+        let is_lost = |marks: &CallMarks| {
+            let (_, name) = team_of_set(&marks.name);
+            !marks.values.is_empty() && lost.iter().any(|lost| lost == name)
+        };
+        let test = facts.tested.iter().find(|(_, test)| is_lost(&test.marks));
+        facts.lost_mark = test.map(|(rule, _)| *rule);
+    }
+
     /// What the call's rules ask external checks.
     pub fn questions(&self) -> &[CheckQuestion] {
         self.facts.as_ref().map_or(&[], |facts| &facts.questions)
@@ -96,6 +109,7 @@ impl CallDecision {
         resumes: Option<Handle>,
     ) -> bool {
         !self.allows()
+            || self.facts.as_ref().is_some_and(|facts| facts.lost_mark.is_some())
             || self
                 .matching(state, grant, resumes)
                 .iter()

@@ -197,6 +197,7 @@ impl AdminApiError {
             Self::DestinationTest(_) => ("TB-ADMIN-DESTINATION-TEST", S::UNPROCESSABLE_ENTITY),
             Self::Retention(_) | Self::Hold(_) => ("TB-ADMIN-RETENTION", S::BAD_REQUEST),
             Self::Lock(_) => ("TB-ADMIN-LOCK", S::BAD_REQUEST),
+            Self::MarkNotLost(_) => ("TB-ADMIN-MARK-UNKNOWN", S::NOT_FOUND),
             Self::LockUnknown(_) => ("TB-ADMIN-LOCK-UNKNOWN", S::NOT_FOUND),
             Self::Set(_) | Self::SetValues(_) => ("TB-ADMIN-SET", S::BAD_REQUEST),
             Self::SetUnknown { .. } | Self::SetValueUnknown { .. } => {
@@ -268,6 +269,7 @@ fn change(error: &ChangeError) -> (&'static str, StatusCode) {
     match error {
         ChangeError::Impossible { .. } => ("TB-CLUSTER-IMPOSSIBLE", StatusCode::CONFLICT),
         ChangeError::Busy => ("TB-CLUSTER-BUSY", StatusCode::SERVICE_UNAVAILABLE),
+        ChangeError::Unknown => ("TB-ADMIN-UNKNOWN", StatusCode::SERVICE_UNAVAILABLE),
         ChangeError::NoLeader | ChangeError::NotLeader { .. } => {
             ("TB-CLUSTER-NO-LEADER", StatusCode::SERVICE_UNAVAILABLE)
         }

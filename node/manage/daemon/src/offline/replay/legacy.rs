@@ -1,5 +1,6 @@
 //! Rebuilds the changes that follow a state of version 1.0.0 or 1.1.0, which is up to an hour old.
-//! This is frozen: later versions archive their rows, so a new kind of change needs nothing here.
+//! Later versions archive their rows, so a new kind of change needs nothing here, unless it is one
+//! of the `restrictions`, which every replay rebuilds.
 //!
 //! Each record becomes the command that wrote it. Records have no secrets, so some changes cannot
 //! be rebuilt. If such a change may have restricted access, its object is disabled or locked.
@@ -300,7 +301,7 @@ mod tests {
             r#"{{"t":1,"actor":"ann","action":"{action}","target":"x","name":"","revision":0}}"#
         );
         let change = RecordedChange::parse(0, record.as_bytes()).unwrap();
-        let result = StateReplay::new(&mut State::new()).unwrap().rebuild(&change).unwrap();
+        let result = StateReplay::new(&mut State::new()).rebuild(&change).unwrap();
         matches!(result, ChangeResult::Locked(target) if target == LockTarget::default())
     }
 

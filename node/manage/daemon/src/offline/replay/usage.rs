@@ -121,8 +121,10 @@ impl StateReplay<'_> {
             self.usage.open.insert(intent.call.clone(), held);
         }
         if !intent.marks.is_empty() {
-            let marks = self.marks_of(&intent, grant)?;
-            self.usage.marks.insert(intent.call, marks);
+            match self.marks_of(&intent, grant) {
+                Some(marks) => drop(self.usage.marks.insert(intent.call, marks)),
+                None => self.lost_marks.extend(intent.marks.iter().map(|it| Micros(it.1))),
+            }
         }
         Ok(())
     }
@@ -188,7 +190,9 @@ impl StateReplay<'_> {
         let marks = Vec::from_iter(std::mem::take(&mut self.usage.marks).into_values().flatten());
         for some in marks.chunks(limits::MARKS_PUT) {
             let restore = Command::MarksRestore { actor: ACTOR.to_owned(), marks: some.to_vec() };
-            self.run(restore).then_some(()).ok_or(ReplayError::Refused("a mark"))?;
+            if !self.run(restore) {
+                self.lost_marks.extend(some.iter().map(|mark| mark.until));
+            }
         }
         for ((mut grant, label), bytes) in std::mem::take(&mut self.usage.labels) {
             if let Some(owner) = self.usage.owners.get(&grant).cloned() {
@@ -218,25 +222,19 @@ impl StateReplay<'_> {
         *seen = seen.saturating_add(bytes);
     }
 
-    fn marks_of(
-        &mut self,
-        intent: &ReplayedIntent,
-        mut grant: GrantId,
-    ) -> Result<Vec<Mark>, ReplayError> {
+    fn marks_of(&mut self, intent: &ReplayedIntent, mut grant: GrantId) -> Option<Vec<Mark>> {
         if let Some(owner) = self.usage.owners.get(&grant).cloned() {
-            grant = self.stand_in(&owner)?;
+            grant = self.stand_in(&owner).ok()?;
         }
         // The first mark creates the key, without which it matches nothing.
-        if self.state.vault().is_some() && self.state.holder_key(SetHolder::Marks).is_none() {
-            return Err(ReplayError::Refused("a mark"));
-        }
+        self.state.holder_key(SetHolder::Marks)?;
         let holder = self.state.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
         let marks = intent.marks.iter().map(|(hash, until)| {
             let call = CallId(Uuid::try_parse(&intent.call).ok()?.into_bytes());
             let hash = ValueHash(unhex_all(hash)?.try_into().ok()?);
             Some(Mark { call, hash, holder, until: Micros(*until) })
         });
-        marks.collect::<Option<_>>().ok_or(ReplayError::Refused("a mark"))
+        marks.collect()
     }
 
     fn labels_of(&mut self, intent: &ReplayedIntent) -> Vec<String> {

@@ -19,7 +19,8 @@ use super::source::{ArchiveSourceArgs, OpenedArchive, RestoreWishes, texts};
 use super::work_folder::temporary_folder;
 use super::{ArchiveConfigArgs, exit_of};
 use crate::commands::audit::BackupKeyArgs;
-use crate::commands::backup::{missing_rows, origin, restore_temporarily};
+use crate::commands::backup::{origin, restore_temporarily};
+use crate::commands::replayed::missing_rows;
 use crate::commands::run::failure;
 use crate::commands::{Exit, Failure, Output, note, out, warn};
 
@@ -111,15 +112,14 @@ fn restore(
 ) -> Result<DataAtRisk, Failure> {
     let (key, now, folder) = (key.key()?, Clock::default().wall(), temporary_folder()?);
     let wishes = RestoreWishes { is_recent: true, has_key: key.is_some(), accepts_loss: false };
-    let (backup, missing_changes) =
-        archive.read_to_restore(&folder.path().join("unpacked"), wishes)?;
+    let (backup, replayed) = archive.read_to_restore(&folder.path().join("unpacked"), wishes)?;
     let restored = restore_temporarily(&backup, key.as_ref(), &folder.path().join("node"))?;
     problems.extend(restored.refused.iter().map(|what| format!("cannot restore {what}")));
     let servers = backup.state.servers_without_definition();
     Ok(DataAtRisk {
         after: time(backup.report.last_us),
         seconds: now.0.saturating_sub(backup.report.last_us.0) / 1_000_000,
-        missing_changes,
+        missing_changes: replayed.missing,
         lost_credentials: restored.lost,
         servers_without_definition: servers.map(|server| server.name.clone()).collect(),
     })

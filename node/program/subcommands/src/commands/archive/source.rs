@@ -17,7 +17,7 @@ use tollbook_control::archive::ArchiveStores;
 use tollbook_control::config::ArchiveSettings;
 use tollbook_control::dir::Dir;
 use tollbook_daemon::offline::backup::{Backup, BackupError, open_archive};
-use tollbook_daemon::offline::replay::{LaterRecords, MissingChange, replay};
+use tollbook_daemon::offline::replay::{LaterRecords, Replayed, replay};
 
 use crate::commands::backup::of_backup;
 use crate::commands::run::failure;
@@ -157,7 +157,7 @@ impl OpenedArchive {
         &self,
         folder: &Path,
         wishes: RestoreWishes,
-    ) -> Result<(Backup, Vec<MissingChange>), Failure> {
+    ) -> Result<(Backup, Replayed), Failure> {
         if let Some(outdated) = self.outdated()? {
             return Err(of_archive(ArchiveError::Store(outdated)));
         }
@@ -184,8 +184,8 @@ impl OpenedArchive {
                 backup.report.unsealed()
             ));
         }
-        let missing = add_later_records(folder, &unpacked, &mut backup)?;
-        Ok((backup, missing))
+        let replayed = add_later_records(folder, &unpacked, &mut backup)?;
+        Ok((backup, replayed))
     }
 
     /// Goes back one checkpoint at a time, until the records up to it are intact.
@@ -246,7 +246,7 @@ fn check_losses(
         warn(&format!("{lost}; set them again"));
         return Ok(());
     }
-    let advice = format!("to restore everything else, {ACCEPT_LOSS}, or omit the key");
+    let advice = format!("to restore everything else, {ACCEPT_LOSS}");
     match damage("/secrets-") {
         Some(damage) => {
             warn(&format!("{lost}; {advice}"));
@@ -259,17 +259,17 @@ fn check_losses(
     }
 }
 
-/// Accounts for the signed records that are newer than the rows, and returns the missing changes.
+/// Accounts for the signed records that are newer than the rows.
 pub(super) fn add_later_records(
     folder: &Path,
     unpacked: &Unpacked,
     backup: &mut Backup,
-) -> Result<Vec<MissingChange>, Failure> {
+) -> Result<Replayed, Failure> {
     note("reading the records that are newer than the rows");
     let legacy_secrets = unpacked.is_legacy.then(|| unpacked.secrets.map_or(0, |it| it.size));
     let later = LaterRecords { log: folder, signed: backup.signed(), legacy_secrets };
-    let missing = replay(&mut backup.state, later);
-    missing.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))
+    let replayed = replay(&mut backup.state, later);
+    replayed.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))
 }
 
 pub(super) fn unrecorded(key: &str) -> String {

@@ -7,7 +7,7 @@ use tollbook_state::command::{GuardrailScope, LockId, TeamCommand, TeamObject};
 
 use super::StateReplay;
 use super::{after, server_id};
-use crate::offline::restore::ACTOR;
+use crate::offline::ACTOR;
 
 impl StateReplay<'_> {
     /// `None` if the record cannot be read, or restricts an object that the replay lacks. The

@@ -1,6 +1,6 @@
 //! A temporary copy of a node's audit log, from which `audit export` writes its folder.
 
-use std::fs::{self, Permissions};
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -30,8 +30,8 @@ impl DownloadedLog {
         out: &Path,
     ) -> Result<Self, Failure> {
         let failed = |error| CommandFailure::of_log(Exit::Failed, error);
-        if fs::read_dir(out).is_ok_and(|mut entries| entries.next().is_some()) {
-            return Err(failed(ExportError::NotEmpty).into());
+        if let Ok(Some(entry)) = tollbook_audit::dir::entry_in_the_way(out, |_| false) {
+            return Err(failed(ExportError::NotEmpty { entry }).into());
         }
         let create = || {
             let out = std::path::absolute(out)?;

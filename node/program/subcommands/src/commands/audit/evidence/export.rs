@@ -326,7 +326,7 @@ fn not_exported(error: ExportError) -> Failure {
         ExportError::Reused { .. } | ExportError::Unknown { .. } => Exit::NotFound,
         ExportError::Inside
         | ExportError::Io { .. }
-        | ExportError::NotEmpty
+        | ExportError::NotEmpty { .. }
         | ExportError::Partial => Exit::Failed,
     };
     failure(exit, error)
