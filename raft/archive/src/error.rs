@@ -33,7 +33,7 @@ pub enum ArchiveError {
     Diverged(u64),
     #[error(
         "the archive has records that this cluster has lost, so it is left as it is; keep it as \
-         evidence, and set both `archive.url` and `archive.keys_url` to a new prefix"
+         evidence, and set `archive.url`, and any `archive.keys_url`, to a new prefix"
     )]
     HasLostRecords,
     /// A new leader's newest checkpoint can be older than the last leader's for a moment.

@@ -76,7 +76,10 @@ pub enum ClientError {
     #[error("no node specified; pass `--dir DIR`, or `--addr URL --token-file FILE`")]
     NoNode,
     /// The node is not running, so no address is known to be its own.
-    #[error("the node in `{dir}` is not running; start it with `tollbook serve --dir {dir}`")]
+    #[error(
+        "the node in `{dir}` is not running, or has not found a quorum since its start; start it \
+         with `tollbook serve --dir {dir}`, or read its process log"
+    )]
     NotRunning { dir: String },
     /// The node has not joined its cluster yet, so it has no admin listener.
     #[error(

@@ -188,7 +188,7 @@ fn a_recovery_charges_the_lost_calls_applies_their_revocations_and_keeps_the_arc
     let careful = it.careful_agent();
     assert!(is_allowed(&pays(&careful, &it.fixture.nodes[0], 1)));
     it.wait_for(2);
-    it.fixture.nodes[2].terminate();
+    it.fixture.nodes[2].kill();
     eventually(|| is_allowed(&pays(&careful, &it.fixture.nodes[0], 2)).then_some(()));
     it.fixture.run("grant revoke s", 0);
     it.fixture.run("credential set later --from env:VALUE", 0);
@@ -206,7 +206,7 @@ fn a_recovery_charges_the_lost_calls_applies_their_revocations_and_keeps_the_arc
     };
     let refused = recover(&[]);
     assert_eq!(code(&refused), 2);
-    for part in ["1 allowed call and 2 changes", "grant_revoke", "1 credential (later)"] {
+    for part in ["1 allowed call and 2 changes", "grant_revoke", "1 credential (later);"] {
         assert_has(&stderr(&refused), part);
     }
     let recovered = recover(&["--accept-loss"]);

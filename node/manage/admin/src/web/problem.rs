@@ -36,7 +36,7 @@ use crate::servers::sandbox::StdioConflict;
 /// Why an admin request is rejected.
 #[derive(Debug, Error)]
 pub(crate) enum AdminApiError {
-    #[error("the cluster CA was not rotated on every node; run the command again")]
+    #[error("the cluster CA was not rotated on every node")]
     Authority(#[from] AuthorityError),
     #[error(transparent)]
     Reload(#[from] ReloadError),

@@ -46,7 +46,8 @@ fn check_loss(known: &KnownLoss) -> Option<Diagnosis> {
         "all calls are locked, because the cluster was rolled back: it lacks {} of its archive, \
          and so their quota usage, marks and revocations. To get them back, restore a new cluster \
          with `tollbook archive restore`. To go on without them, read them with `tollbook archive \
-         download`, repeat their changes, and accept the loss with `tollbook lock remove {}`",
+         download FOLDER --config FILE`, repeat their changes, and accept the loss with `tollbook \
+         lock remove {}`",
         lost_range(&known.loss),
         known.lock?
     );

@@ -44,6 +44,7 @@ pub(super) struct LostEvidence {
     loss: LogLoss,
     copy: TempDir,
     allowed_calls: usize,
+    /// The marks that the survivor cannot store.
     marks: usize,
     changes: Vec<RecordedChange>,
 }
@@ -83,9 +84,12 @@ impl LostEvidence {
         note(&format!("archive   has {}, which this node lacks; reading them", lost_range(&loss)));
         let copy = TempDir::with_prefix("tollbook-recover-")?;
         archive.copy_lost(&LogFolder::from(&log), first, &lost.end, copy.path())?;
-        let mut found =
-            Self { archive, trust, loss, copy, allowed_calls: 0, marks: 0, changes: Vec::new() };
+        let changes = Vec::new();
+        let mut found = Self { archive, trust, loss, copy, allowed_calls: 0, marks: 0, changes };
         found.count(first)?;
+        if takes_marks(dir, state)? {
+            found.marks = 0;
+        }
         Ok(Some(found))
     }
 
@@ -115,16 +119,14 @@ impl LostEvidence {
         note(
             "the calls will count for quotas and marks, and the changes that take access away will \
              be applied. Only the archive will have these records: keep it as evidence, and set \
-             both `archive.url` and `archive.keys_url` to a new prefix",
+             `archive.url`, and any `archive.keys_url`, to a new prefix",
         );
     }
 
     /// The credentials and marks that cannot be carried over to this state, in words.
-    pub(super) fn secrets(&self, state: &State) -> Option<String> {
-        let takes_marks = state.holder_key(SetHolder::Marks).is_some()
-            && state.two_person() != TwoPersonMode::Everything;
+    pub(super) fn secrets(&self) -> Option<String> {
         let credentials = self.changes.iter().filter_map(credential_set_by).collect();
-        describe_loss(credentials, if takes_marks { 0 } else { self.marks })
+        describe_loss(credentials, self.marks)
     }
 
     /// Gives the recovered node what it can have of the lost records, and records the loss.
@@ -172,6 +174,21 @@ impl LostEvidence {
         let rows = [applied_rows(&replayed.applied), missing_rows(&replayed.missing)].concat();
         out::object(Output::Table, &(), &rows)
     }
+}
+
+/// Whether the survivor can store the marks of lost calls, for which it needs the marks' key.
+fn takes_marks(dir: &Dir, state: &State) -> EvidenceResult<bool> {
+    if state.two_person() == TwoPersonMode::Everything {
+        return Ok(false);
+    }
+    if state.holder_key(SetHolder::Marks).is_some() {
+        return Ok(true);
+    }
+    // The stored state of a killed node is older than its log, in which a mark shows the key.
+    let later = Records::open(&dir.log(), state.head().map_or(0, Head::size))?;
+    let intents = later.map_while(Result::ok).filter(|(_, it)| RecordKind::Intent.is_of(it));
+    let mut intents = intents.flat_map(|(_, it)| serde_json::from_slice::<LostIntent>(&it));
+    Ok(intents.any(|intent| !intent.marks.is_empty()))
 }
 
 fn compare(
