@@ -20,6 +20,8 @@ use crate::world::{MembershipStanding, World};
 const STALL_US: u64 = 5_000_000;
 /// The time in which a cluster must deal with a fault by itself.
 const SETTLE_US: u64 = 3_000_000;
+/// The time in which a starting node hears from the leader.
+const START_US: u64 = 1_000_000;
 /// The time in which the other voters must commit again.
 const FAILOVER_US: u64 = 10_000_000;
 /// A change of the voters has ended after about this many messages and syncs.
@@ -36,6 +38,10 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
         _ => interrupt_removal(world),
     }
     run_for(world, STALL_US + SETTLE_US);
+    // A real node is not ready until its start is recorded, whereas a simulated one serves at once.
+    if run_until(world, START_US, |world| healthy_voters(world).is_none()) {
+        return world.violation().map_or(Ok(()), Err);
+    }
     let voters = healthy_voters(world).unwrap_or_default();
     for stopped in voters.iter().copied() {
         world.trace.note(stopped, format_args!("is stopped in a healthy cluster"));
