@@ -4,6 +4,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::blocked::{BlockedCommand, EntryMark};
+use crate::edition::ShellEdition;
+use crate::exemption::ExemptingFlag;
 use crate::flags::{KnownFlags, has_flag};
 use crate::invocation::ExecutableCall;
 use crate::objection::{ShellResult, forbidden};
@@ -21,6 +23,16 @@ pub(crate) struct FlaggedCall<'a> {
     pub(crate) flags: KnownFlags<'a>,
 }
 
+impl EntryMark {
+    fn flag(&self) -> Option<ExemptingFlag<'_>> {
+        match self {
+            Self::Flag(names) => Some(ExemptingFlag { names, value: None }),
+            Self::FlagValue(names, slot) => Some(ExemptingFlag { names, value: Some(slot) }),
+            Self::Argument(_) | Self::Input(_) | Self::Subcommands(_) => None,
+        }
+    }
+}
+
 impl<'a> ShellCheck<'a> {
     pub(crate) fn known_flags(&self, name: &str) -> ShellResult<KnownFlags<'a>> {
         self.spend(self.rule.flags.len())?;
@@ -28,7 +40,7 @@ impl<'a> ShellCheck<'a> {
             if let Some((_, executable)) = synopsis.head.first()
                 && self.is_executable(executable, name)?
             {
-                return Ok(KnownFlags(Some(&synopsis.flags)));
+                return Ok(KnownFlags(Some(synopsis)));
             }
         }
         Ok(KnownFlags(None))
@@ -93,7 +105,13 @@ impl<'a> ShellCheck<'a> {
         arguments: &[ShellWord<'_>],
     ) -> ShellResult<bool> {
         for (mark, is_wanted) in &entry.marks {
-            if self.has_mark(mark, command, arguments)? != *is_wanted {
+            let is_present = match mark.flag() {
+                Some(flag) if !is_wanted && self.edition >= ShellEdition::Fourth => {
+                    self.is_exempt(flag, command.flags, command.call.words)?
+                }
+                Some(_) | None => self.has_mark(mark, command, arguments)?,
+            };
+            if is_present != *is_wanted {
                 return Ok(false);
             }
         }
@@ -134,7 +152,11 @@ impl<'a> ShellCheck<'a> {
     }
 
     /// An unknown word is matched as its known start, `*`, and the word as it was written.
-    fn has_patterns(&self, slot: &ArgumentSlot, word: ShellWord<'_>) -> ShellResult<bool> {
+    pub(crate) fn has_patterns(
+        &self,
+        slot: &ArgumentSlot,
+        word: ShellWord<'_>,
+    ) -> ShellResult<bool> {
         let is_open = matches!(word.form, WordForm::Unknown | WordForm::Split);
         let end = if is_open { ["*", word.source.trim_matches('"')] } else { ["", ""] };
         let text = [word.text, &end.concat()].concat();

@@ -5,6 +5,9 @@
 pub enum ShellEdition {
     /// Up to release 1.0.0.
     First,
-    #[default]
+    /// Up to release 1.2.0. The third edition of the policy language changed no `shell` rule.
     Second,
+    /// A flag exempts a command from a blocklist only if the program certainly reads it.
+    #[default]
+    Fourth,
 }

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::synopsis::{FlagList, ListedFlag};
+use crate::synopsis::{ListedFlag, Synopsis};
 use crate::word::ShellWord;
 
 /// The fewest characters of an abbreviated long flag, with its dashes.
@@ -14,7 +14,7 @@ const SUBCOMMANDS_MAX: usize = 8;
 
 /// What a rule says about the flags of one program.
 #[derive(Clone, Copy)]
-pub(crate) struct KnownFlags<'a>(pub(crate) Option<&'a FlagList>);
+pub(crate) struct KnownFlags<'a>(pub(crate) Option<&'a Synopsis>);
 
 /// The flag in a word that has a value.
 struct FlagWithValue<'t> {
@@ -23,16 +23,30 @@ struct FlagWithValue<'t> {
     attached: Option<&'t str>,
 }
 
-impl KnownFlags<'_> {
+impl<'a> KnownFlags<'a> {
+    pub(crate) fn listed(self, name: &str) -> Option<&'a ListedFlag> {
+        self.0?.flags.listed.get(name)
+    }
+
+    /// Whether the words from the first operand on are not the program's own, as for `ssh`.
+    pub(crate) fn end_at_operand(self) -> bool {
+        self.0.is_some_and(Synopsis::is_wrapper)
+    }
+
+    /// Whether the word cannot be a cluster of short flags.
+    pub(crate) fn is_one_flag(self, text: &str) -> bool {
+        text.starts_with("--") || self.0.is_some_and(|it| it.flags.has_single_dash_words)
+    }
+
     /// `None` if the rule does not say, or lists both forms.
-    fn takes_value(self, name: &str) -> Option<bool> {
-        let flag = self.0?.listed.get(name)?;
+    pub(crate) fn takes_value(self, name: &str) -> Option<bool> {
+        let flag = self.listed(name)?;
         (flag.value.is_some() != flag.is_allowed_alone).then_some(flag.value.is_some())
     }
 
     /// The flags in a word, each with the text after it.
-    fn parts(self, text: &str) -> Vec<(String, &str)> {
-        if text.starts_with("--") || self.0.is_some_and(|flags| flags.has_single_dash_words) {
+    pub(crate) fn parts(self, text: &str) -> Vec<(String, &str)> {
+        if self.is_one_flag(text) {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             return Vec::from([(name.into(), value)]);
         }
@@ -122,7 +136,7 @@ impl KnownFlags<'_> {
     fn with_value<'w>(self, word: ShellWord<'w>, names: &[String]) -> Option<FlagWithValue<'w>> {
         let parts = word.text.starts_with('-').then(|| self.parts(word.text))?;
         let has_value = |(name, rest): &(String, &str)| {
-            let listed = self.0.and_then(|flags| flags.listed.get(name));
+            let listed = self.listed(name);
             // An optional value must be attached, as in `mysql -pSECRET`.
             let is_given = |flag: &ListedFlag| !flag.is_allowed_alone || !rest.is_empty();
             names.contains(name) || listed.is_some_and(|it| it.value.is_some() && is_given(it))

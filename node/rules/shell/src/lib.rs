@@ -20,6 +20,7 @@ mod blocklist;
 mod builtins;
 mod edition;
 mod effects;
+mod exemption;
 mod flags;
 mod flow;
 mod invocation;

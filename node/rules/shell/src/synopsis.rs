@@ -105,10 +105,11 @@ impl Synopsis {
         Ok(synopsis)
     }
 
-    /// Parses a program with nothing but a list of flags.
+    /// Parses a program with nothing but a list of flags, and perhaps `<command>`.
     pub fn of_flags(text: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Self, String> {
         let synopsis = Self::parse(text, is_pattern)?;
-        let has_more = synopsis.head.len() > 1 || !synopsis.operands.is_empty();
+        let has_operands = synopsis.operands.len() > usize::from(synopsis.is_wrapper());
+        let has_more = synopsis.head.len() > 1 || has_operands;
         match has_more || synopsis.stdin.is_some() || synopsis.modifies_cwd {
             true => Err("write a program and its flags, as in `npx [--yes -p=<text>]`".into()),
             false => Ok(synopsis),
@@ -149,7 +150,7 @@ impl Synopsis {
     }
 
     /// Whether the last arguments are another command.
-    pub(crate) fn is_wrapper(&self) -> bool {
+    pub fn is_wrapper(&self) -> bool {
         self.operands.last().is_some_and(|slot| slot.kind == SlotKind::Command)
     }
 }

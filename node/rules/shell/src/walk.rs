@@ -36,7 +36,7 @@ pub fn check(
         edition,
         steps_max: match edition {
             ShellEdition::First => limits::STEPS,
-            ShellEdition::Second => {
+            ShellEdition::Second | ShellEdition::Fourth => {
                 limits::STEPS.min(in_proportion.saturating_add(limits::BASE_STEPS))
             }
         },

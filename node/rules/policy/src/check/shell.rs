@@ -63,6 +63,9 @@ impl<'d> Checker<'d> {
             rule.flags.push(Synopsis::of_flags(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
+        if rule.flags.iter().any(Synopsis::is_wrapper) {
+            self.needs(LanguageVersion::Release2_0);
+        }
         if flags.is_some() || rule.blocked.iter().any(BlockedCommand::has_later_form) {
             self.needs(LanguageVersion::Release1_2);
         }

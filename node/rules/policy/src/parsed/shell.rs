@@ -68,9 +68,8 @@ impl ShellCondition {
     ) -> Result<(), Objection> {
         let edition = match edition {
             ConditionEdition::First => ShellEdition::First,
-            ConditionEdition::Second | ConditionEdition::Third | ConditionEdition::Fourth => {
-                ShellEdition::Second
-            }
+            ConditionEdition::Second | ConditionEdition::Third => ShellEdition::Second,
+            ConditionEdition::Fourth => ShellEdition::Fourth,
         };
         tollbook_shell::check(command, start, &self.rule, self, edition).map_err(|objection| {
             Objection { is_indeterminate: objection.is_indeterminate, message: objection.message }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{ConditionEdition, Counters, Policy, Truth, check};
+use tollbook_policy::{ConditionEdition, Counters, LanguageVersion, Policy, Truth, check};
 use tollbook_shell::limits;
 
 use crate::common::{document, load};
@@ -48,7 +48,12 @@ fn in_workspace(policy: &Policy, command: &str) -> (&'static str, String) {
 
 #[test]
 fn no_recorded_decision_changes() {
-    let editions = [ConditionEdition::First, ConditionEdition::Second, ConditionEdition::Third];
+    let editions = [
+        ConditionEdition::First,
+        ConditionEdition::Second,
+        ConditionEdition::Third,
+        ConditionEdition::Fourth,
+    ];
     assert_decisions(&policy("args"), &editions, "/work", include_str!("../corpus/shell.txt"));
 }
 
@@ -81,6 +86,7 @@ fn no_recorded_decision_of_a_blocklist_changes() {
         json!({"blocked": ["rm -o=<dir>"]}),
         json!({"blocked": ["rm <subcommands:unnamed>"]}),
         json!({"blocked": ["rm"], "flags": ["rm [-r] <text>"]}),
+        json!({"blocked": ["rm"], "flags": ["rm [-r] <text> <command>"]}),
         json!({"blocked": ["rm"], "patterns": {"query": {"dialect": "sql"}}}),
         json!({"commands": ["ls"], "flags": ["ls [-l]"]}),
     ] {
@@ -122,7 +128,55 @@ false         db 'SELECT 1'
 true          npx --yes echo db
 true          npx -p db echo
 false         npx --other echo db"#;
-    assert_decisions(&load(&text("args", &rule)), &[ConditionEdition::Third], "/work", lines);
+    let editions = [ConditionEdition::Third, ConditionEdition::Fourth];
+    assert_decisions(&load(&text("args", &rule)), &editions, "/work", lines);
+}
+
+#[test]
+fn from_the_fourth_edition_a_flag_exempts_only_if_its_program_reads_it() {
+    let rule = json!({
+        "blocked": ["wipe !-n|--dry-run", "far !-G", "db !-c=<text:query>", "old !-list"],
+        "flags": [
+            "wipe [-f -e=<text> --dry-run --dry-run=client]", "far [-v -p=<text>] <command>",
+            "db [-t]",
+        ],
+        "patterns": {"query": "^select"},
+    });
+    let policy = load(&text("args", &rule));
+    assert_eq!(policy.language(), LanguageVersion::Release2_0);
+    let exempt = "
+true wipe a -n
+true wipe -fn
+true wipe -nx
+true wipe -e a --other --dry-run
+true wipe --dry-run=client
+true wipe -n=true
+true far -vG host
+true far -p 22 -G host
+true db -tc select
+true db -cselect
+true old -list";
+    let editions = [ConditionEdition::Third, ConditionEdition::Fourth];
+    assert_decisions(&policy, &editions, "/work", exempt);
+    let misread = r#"
+true wipe --dry-run=none
+true wipe --dry-run=
+true wipe --dry-run="$MODE"
+true wipe --dry-run"$REST"
+true wipe --dry-run=client --dry-run=none
+true wipe --dry-run false
+true wipe -n --no-dry-run
+true wipe -n=false
+true wipe --dry
+true wipe -enode
+true wipe -fe -n
+true wipe -xn
+true far host usermod -G a
+true db -xcselect
+true db -c select -c drop"#;
+    assert_decisions(&policy, &[ConditionEdition::Third], "/work", misread);
+    let corrected = misread.replace("\ntrue", "\nfalse");
+    assert_decisions(&policy, &[ConditionEdition::Fourth], "/work", &corrected);
 }
 
 #[test]
