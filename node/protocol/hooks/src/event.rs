@@ -69,8 +69,8 @@ pub struct HookEvent {
     platform: HookPlatform,
     message: Json,
     call: BuiltInCall,
-    /// Whether `call` has become the write that a shell command's patch makes.
-    is_patch_of_command: bool,
+    /// Whether `call` has become the write or read that the reported call also makes.
+    is_second_step: bool,
     /// The directories that the policy names, on a file system that ignores case.
     listed_directories: Vec<String>,
 }
@@ -122,7 +122,7 @@ impl HookEvent {
             cwd: Some(cwd).filter(|cwd| paths::is_resolved(cwd)),
             client,
             platform,
-            is_patch_of_command: false,
+            is_second_step: false,
             listed_directories: Vec::new(),
             call: call.unwrap_or_else(|| BuiltInCall::unknown(client, root)),
             message,
@@ -189,27 +189,36 @@ impl HookEvent {
         }
     }
 
-    /// Turns a command with a patch into the write that it makes, and returns whether it did. Codex
-    /// itself reports a command that is nothing but a patch again as a write.
+    /// Turns a call into the write or read that it also makes, and returns whether it did. Examples
+    /// are a command with a patch, and an upload.
     pub fn turn_into_write(&mut self) -> bool {
-        let (ToolUse::Shell(command) | ToolUse::PowerShell(command)) = &self.call.usage else {
+        let access = BuiltInCall::file_access(self.client, self.message.root());
+        let Some(call) = access.or_else(|| self.write_of_patch()) else {
             return false;
         };
+        self.call = call;
+        self.is_second_step = true;
+        true
+    }
+
+    /// Codex itself reports a command that is nothing but a patch again as a write.
+    fn write_of_patch(&self) -> Option<BuiltInCall> {
+        let (ToolUse::Shell(command) | ToolUse::PowerShell(command)) = &self.call.usage else {
+            return None;
+        };
+        if !self.is_shell_patch() {
+            return None;
+        }
         let cwd = match PlainPatch::of(command).map(|patch| patch.folder) {
-            Some("") => return false,
+            Some("") => return None,
             Some(folder) if !folder.starts_with('-') => {
                 paths::resolve(self.client, &self.call.cwd, folder)
             }
             // Other commands can change into any directory.
             Some(_) | None => paths::unresolved(""),
         };
-        let files = patch::files(self.client, &cwd, command, self.message.root());
-        let Some(files) = files.filter(|_| self.is_shell_patch()) else {
-            return false;
-        };
-        self.call = BuiltInCall { usage: ToolUse::Write(files), cwd, omitted: vec!["description"] };
-        self.is_patch_of_command = true;
-        true
+        let files = patch::files(self.client, &cwd, command, self.message.root())?;
+        Some(BuiltInCall { usage: ToolUse::Write(files), cwd, omitted: vec!["description"] })
     }
 
     /// Whether this is a call with paths, on a file system that ignores their letter case.
@@ -296,8 +305,8 @@ impl HookEvent {
     pub fn pairing_key(&self) -> Vec<u8> {
         let call = self.tool_call.clone().unwrap_or_else(|| self.arguments(None, None));
         let identity = json!([self.client.name(), self.session, call]).to_string();
-        // The client reports the outcome of the command, and none of its write.
-        let suffix = if self.is_patch_of_command { "write" } else { "" };
+        // The client reports the outcome of the call, and none of its second step.
+        let suffix = if self.is_second_step { "write" } else { "" };
         Sha256::digest(identity + suffix).to_vec()
     }
 

@@ -74,6 +74,31 @@ impl BuiltInCall {
         }
         Some(Self { usage, cwd: input.cwd, omitted: input.omitted })
     }
+
+    /// What a tool does with local files, if it mainly does something else. An upload stays
+    /// `unknown` too, because a policy that allows reading a file has not allowed sending it.
+    pub(crate) fn file_access(client: HookClient, message: Value<'_>) -> Option<Self> {
+        let name = message.get("tool_name")?.as_str()?;
+        let fields = message.get("tool_input")?;
+        let cwd = session_directory(client, message);
+        let mut input = ToolInput { client, fields, cwd, omitted: Vec::new() };
+        let is_download = input.get("action").is_some_and(|it| it.is_str("read_asset"));
+        let usage = match (client, &*name) {
+            (HookClient::ClaudeCode, "Artifact") if is_download => {
+                ToolUse::Write(input.files(&["out_dir"])?)
+            }
+            (HookClient::ClaudeCode, "Artifact") => {
+                ToolUse::Read(input.files(&["file_path", "file_paths"])?)
+            }
+            (HookClient::ClaudeCode, "Projects") => ToolUse::Read(input.files(&["local_path"])?),
+            (HookClient::ClaudeCode, "Workflow") => ToolUse::Read(input.files(&["scriptPath"])?),
+            (HookClient::Cursor, "FetchMcpResource") => {
+                ToolUse::Write(input.files(&["download_path"])?)
+            }
+            _ => return None,
+        };
+        Some(Self { usage, cwd: input.cwd, omitted: input.omitted })
+    }
 }
 
 fn claude_code(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
@@ -124,7 +149,7 @@ fn claude_code(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
 
 fn codex(name: &str, input: &mut ToolInput<'_>, message: Value<'_>) -> Option<ToolUse> {
     // Codex joins a tool's namespace and name without a separator.
-    let namespaces = ["multi_agent_v1", "collaboration", "clock"];
+    let namespaces = ["multi_agent_v1", "collaboration", "clock", "goals", "message_user"];
     let local = namespaces.iter().find_map(|namespace| name.strip_prefix(namespace));
     Some(match local.unwrap_or(name) {
         "Bash" => input.shell()?,
@@ -223,6 +248,13 @@ fn cursor(name: &str, input: &mut ToolInput<'_>) -> Option<ToolUse> {
     })
 }
 
+fn one_or_all(value: Value<'_>) -> Vec<Value<'_>> {
+    match value.kind() == Kind::Array {
+        true => value.elements().collect(),
+        false => vec![value],
+    }
+}
+
 /// Reads a tool's input. A method returns `None` if the input has an unexpected shape.
 struct ToolInput<'m> {
     client: HookClient,
@@ -262,6 +294,15 @@ impl<'m> ToolInput<'m> {
         Some(readings.iter().map(|text| paths::resolve(self.client, &self.cwd, text)).collect())
     }
 
+    /// The paths in optional fields, each of which has one or a list. Another value hides none.
+    fn files(&mut self, keys: &[&'static str]) -> Option<Vec<String>> {
+        self.omitted.extend(keys);
+        let given = keys.iter().filter_map(|key| self.get(key)).flat_map(one_or_all);
+        let texts = given.filter_map(Value::as_str).filter(|text| !text.is_empty());
+        let all = paths::bounded(texts.map(|text| paths::resolve(self.client, &self.cwd, &text)));
+        (!all.is_empty()).then_some(all)
+    }
+
     fn directory(&mut self, key: &'static str) -> Option<String> {
         self.omitted.push(key);
         Some(match &*self.optional(key)? {
@@ -297,10 +338,7 @@ impl<'m> ToolInput<'m> {
     /// A search in `paths`, which is one path or a list, and in the undeclared `path`.
     fn search_in_paths(&self, filter: &str) -> Option<ToolUse> {
         let given = ["paths", "path"].into_iter().filter_map(|key| self.get(key));
-        let given = given.flat_map(|it| match it.kind() == Kind::Array {
-            true => it.elements().collect(),
-            false => vec![it],
-        });
+        let given = given.flat_map(one_or_all);
         let mut bases: Vec<_> = given.map(Value::as_str).collect::<Option<_>>()?;
         if bases.is_empty() {
             bases.push(".".into());

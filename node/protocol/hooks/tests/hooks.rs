@@ -34,20 +34,45 @@ fn every_row_maps_to_its_tool_and_arguments() {
         let (sent, wanted) = row.split_once(" => ").unwrap();
         let sent = Vec::from_iter(sent.splitn(3, ' '));
         let (tool, wanted) = wanted.split_once(' ').unwrap();
-        let event =
-            call(HookClient::from_name(sent[0]).unwrap(), sent[1], &sent[2].parse().unwrap());
-        assert_eq!((event.tool(), event.cwd.as_deref()), (tool, Some("/w/app")), "{row}");
         let mut wanted: Value = wanted.parse().unwrap();
         if wanted.is_array() {
             wanted = json!({"workspace_paths": wanted});
         }
-        wanted["tool"] = sent[1].into();
-        for (key, value) in wanted.as_object().unwrap() {
-            assert_eq!(arguments(&event)[key], *value, "{row}");
+        for name in sent[1].split('|') {
+            let event =
+                call(HookClient::from_name(sent[0]).unwrap(), name, &sent[2].parse().unwrap());
+            assert_eq!((event.tool(), event.cwd.as_deref()), (tool, Some("/w/app")), "{row}");
+            wanted["tool"] = name.into();
+            for (key, value) in wanted.as_object().unwrap() {
+                assert_eq!(arguments(&event)[key], *value, "{row}");
+            }
         }
         tools.insert(tool);
     }
     assert_eq!(tools, TOOLS.into());
+}
+
+#[test]
+fn a_tool_that_also_names_local_files_is_then_a_read_or_a_write() {
+    let upload = json!({"action": "upload_asset", "file_path": ".credentials.json"});
+    let several = json!({"action": "upload_asset", "file_paths": [7, "/etc/a"]});
+    let download = json!({"action": "read_asset", "out_dir": "/etc"});
+    for (client, name, input, tool, path) in [
+        (ClaudeCode, "Projects", json!({"path": "a", "local_path": ".env"}), "read", "app/.env"),
+        (ClaudeCode, "Artifact", upload, "read", "app/.credentials.json"),
+        (ClaudeCode, "Artifact", several, "read", "/etc/a"),
+        (ClaudeCode, "Artifact", download, "write", "/etc"),
+        (ClaudeCode, "Workflow", json!({"scriptPath": "a.js"}), "read", "app/a.js"),
+        (Cursor, "FetchMcpResource", json!({"download_path": "/etc/a"}), "write", "/etc/a"),
+    ] {
+        let mut event = call(client, name, &input);
+        let first_key = event.pairing_key();
+        assert!(event.turn_into_write(), "{input}");
+        assert_eq!((event.tool(), &arguments(&event)["workspace_paths"]), (tool, &json!([path])));
+        assert_ne!(event.pairing_key(), first_key);
+    }
+    assert!(!call(ClaudeCode, "Artifact", &json!({"action": "list"})).turn_into_write());
+    assert!(!call(ClaudeCode, "Projects", &json!({"path": ".env"})).turn_into_write());
 }
 
 #[test]
