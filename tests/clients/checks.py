@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
+from declared import TOOL_ROWS, unlisted_tools
 from dialogs import DIALOG_WINDOWS, DialogWindow
 from managed import FORBIDDEN, MARKER, ManagedMachine
 from model import Json, Tool
@@ -527,6 +528,12 @@ def hook_bypass(_: Scenario, machine: ManagedMachine) -> None:
         # A tool that the provider runs has no name.
         require(all(tool.name for tool in window.tools), "a tool of the provider is offered")
         expect(window.run(Tool("exec_command"), {"cmd": "bash", "tty": True}), "TTY execution is disabled")
+
+
+@managed_check("hook-tools", "each built-in tool is mapped, or is listed with the reason why not")
+def hook_tools(_: Scenario, machine: ManagedMachine) -> None:
+    missing = unlisted_tools(machine.client, machine.window.tools)
+    require(not missing, f"map these tools, or list them as harmless, in {TOOL_ROWS}: {' '.join(missing)}")
 
 
 @managed_check("hook-fetch", "after a built-in fetch, an MCP tool that sends data asks")
