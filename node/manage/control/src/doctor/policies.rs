@@ -4,12 +4,18 @@ use tollbook_api::Diagnosis;
 use tollbook_state::State;
 
 /// The library's name for a policy, a text that only its faulty form has, and the fault.
-const FAULTS: [(&str, [&str; 2], &str); 3] = [
+const FAULTS: [(&str, [&str; 2], &str); 4] = [
     (
         "known-risks",
         ["gh-change", "tar|unzip -C|--directory|-d <write>"],
         "lets many commands change clouds, databases and folders outside the workspace without \
          approval",
+    ),
+    (
+        "known-risks",
+        ["reads-last", "!--help|--dry-run <subcommands:changing-verb>"],
+        "lets commands such as `cdk watch` and `terraform state pull` change remote systems or \
+         print credentials without approval",
     ),
     (
         "supabase",

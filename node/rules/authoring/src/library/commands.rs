@@ -14,9 +14,6 @@ static TABLE: LazyLock<CommandTable> = LazyLock::new(|| {
         .expect("a test reads the table")
 });
 
-/// Verbs that may be followed by the name of what they read.
-const READS_NAMED: &str = "describe|get|get-\\S*|inspect|logs|read|show|status|view";
-
 /// Which commands a condition lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -51,6 +48,7 @@ struct CommandRow {
     executables: String,
     flags: Option<String>,
     other_flags: Option<String>,
+    flags_end_at_operand: bool,
     reads: Vec<String>,
     edits: Vec<String>,
     runs: Vec<String>,
@@ -62,11 +60,18 @@ struct CommandRow {
     remote: Option<RemoteVerbs>,
 }
 
-/// A phrase is a list of subcommands, as in `rollout history|status`, where `*` is any text.
+/// A phrase is a list of subcommands, as in `rollout history|status`, where `*` is any text
+/// and `$` is the end. A word that ends in `...` stands for any number of such subcommands.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RemoteVerbs {
     verb: VerbPosition,
+    /// The phrases that may come before a `first` verb. After any other word, a verb could be the
+    /// name of a thing, as in `argocd app sync status`.
+    #[serde(default)]
+    groups: Vec<String>,
+    /// The flags with which the program changes nothing.
+    dry_run: Option<String>,
     #[serde(default)]
     also_reads: Vec<String>,
     #[serde(default)]
@@ -79,6 +84,7 @@ struct RemoteVerbs {
 enum VerbPosition {
     First,
     Second,
+    /// Only for programs that take the names of things as the values of flags.
     Last,
 }
 
@@ -90,8 +96,27 @@ impl VerbPosition {
         match self {
             Self::First => ("reads-first", format!("(?i)^$|^(\\S+:)?{verbs}( |$)")),
             Self::Second => ("reads-second", format!("^(help|version)?$|^\\S+ {verbs}( |$)")),
-            Self::Last => ("reads-last", format!("^$|(^| )({verbs}|({READS_NAMED}) \\S+)( \\*)?$")),
+            Self::Last => ("reads-at-end", format!("^$|(^| ){verbs}$")),
         }
+    }
+}
+
+impl RemoteVerbs {
+    /// The pattern for a reading verb that follows nothing but groups.
+    fn reading_after_groups(&self) -> String {
+        let word = |text: &str| match text.strip_suffix("...") {
+            Some(repeated) => format!("({} )*", words_pattern(repeated)),
+            None => format!("{} ", words_pattern(text)),
+        };
+        let groups =
+            self.groups.iter().map(|phrase| String::from_iter(phrase.split(' ').map(word)));
+        // In `gcloud logging logs delete`, `logs` is no verb.
+        let is_group = |verb: &str| {
+            self.groups.iter().any(|it| it.split([' ', '|', '.']).any(|it| it == verb))
+        };
+        let verbs = TABLE.reading_verbs.iter().map(String::as_str).filter(|verb| !is_group(verb));
+        let verbs = words_pattern(&Vec::from_iter(verbs).join("|"));
+        format!("^$|^({})?{verbs}( |$)", Vec::from_iter(groups).join("|"))
     }
 }
 
@@ -118,7 +143,8 @@ impl CommandRow {
 
     fn known_flags(&self) -> Option<String> {
         let all = Vec::from_iter(self.flags.iter().chain(&self.other_flags).map(String::as_str));
-        (!all.is_empty()).then(|| format!("{} [{}]", self.executables, all.join(" ")))
+        let rest = if self.flags_end_at_operand { " <command>" } else { "" };
+        (!all.is_empty()).then(|| format!("{} [{}]{rest}", self.executables, all.join(" ")))
     }
 
     /// The entries of a blocklist. Adds the patterns that only they need.
@@ -126,20 +152,24 @@ impl CommandRow {
         let proposes = self.proposes.iter().filter(|_| list == CommandList::Risks);
         let effects = [&self.changes_local, &self.changes_remote, &self.reveals, &self.hides_code];
         let mut all = Vec::from_iter(effects.into_iter().flatten().chain(proposes).cloned());
-        if let Some(RemoteVerbs { verb, also_reads, proposes }) = &self.remote {
-            let mut entry = format!("!--help|--dry-run !<subcommands:{}>", verb.reading().0);
+        if let Some(remote) = &self.remote {
+            let RemoteVerbs { verb, groups, dry_run, also_reads, proposes } = remote;
+            let program = self.executables.split('|').next().unwrap_or_default();
+            let mut reading = verb.reading().0.to_owned();
+            if !groups.is_empty() {
+                reading = format!("{program}-reads");
+                patterns.insert(reading.clone(), remote.reading_after_groups().into());
+            }
+            let dry_run = dry_run.as_ref().map(|flags| format!("!{flags}")).unwrap_or_default();
+            let mut entry = joined(&["!--help", &dry_run, &format!("!<subcommands:{reading}>")]);
             let proposes = proposes.iter().filter(|_| list != CommandList::Risks);
             let mut passing = also_reads.iter().chain(proposes).peekable();
             if passing.peek().is_some() {
-                let name =
-                    format!("{}-passes", self.executables.split('|').next().unwrap_or_default());
+                let name = format!("{program}-passes");
                 entry = format!("{entry} !<subcommands:{name}>");
                 patterns.insert(name, phrases_pattern(passing).into());
             }
             all.push(entry);
-            // A thing can be named like a verb, as in `gcloud run deploy search`.
-            let named = "!--help|--dry-run <subcommands:changing-verb>";
-            all.extend((*verb == VerbPosition::Last).then(|| named.to_owned()));
         }
         all.iter().map(|entry| joined(&[&self.executables, entry])).collect()
     }
