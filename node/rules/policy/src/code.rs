@@ -57,6 +57,7 @@ pub(crate) const INPUT: &str = "TB-POL-090";
 pub(crate) const AMOUNT: &str = "TB-POL-091";
 pub(crate) const MARK: &str = "TB-POL-092";
 pub(crate) const CHECK: &str = "TB-POL-093";
+pub(crate) const UNMATCHED: &str = "TB-POL-094";
 pub(crate) const FINDINGS_LIMIT: &str = "TB-POL-099";
 pub(crate) const WARN_UNREACHED: &str = "TB-POL-101";
 pub(crate) const WARN_METHOD: &str = "TB-POL-102";
@@ -87,6 +88,9 @@ pub(crate) const WARN_PARSED_DENYLIST: &str = "TB-POL-125";
 pub const WARN_NO_APPROVER: &str = "TB-POL-126";
 /// Only a node can report it.
 pub const WARN_NO_CHECK: &str = "TB-POL-127";
+pub(crate) const WARN_UNMATCHED_PASSES: &str = "TB-POL-128";
+pub(crate) const WARN_UNMATCHED: &str = "TB-POL-129";
+pub(crate) const WARN_ARGUMENT_TYPE: &str = "TB-POL-130";
 pub(crate) const WARN_WARNINGS_LIMIT: &str = "TB-POL-199";
 
 /// Every code with its description, in order. `docs/reference/errors.md` has the same rows.
@@ -158,6 +162,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     (AMOUNT, "`as` or `sum` does not fit its condition or limit"),
     (MARK, "a mark is undeclared, invalid or misused"),
     (CHECK, "a rule that names an external check is invalid"),
+    (UNMATCHED, "a restriction names no tool or argument of its servers, so it lets calls pass"),
     (FINDINGS_LIMIT, "further errors are not shown"),
     (WARN_UNREACHED, "the rules of a hidden tool are unreachable"),
     (WARN_METHOD, "`methods` names an unknown MCP method, which is denied anyway"),
@@ -198,5 +203,14 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ),
     (WARN_NO_APPROVER, "`approved_by` names a user, group or destination that is of no use yet"),
     (WARN_NO_CHECK, "a rule names an external check that is not registered"),
+    (
+        WARN_UNMATCHED_PASSES,
+        "the same as `TB-POL-094`, for a rule that is already active or was accepted as unlisted",
+    ),
+    (
+        WARN_UNMATCHED,
+        "a rule names no tool or argument of its servers, and lets no more calls pass",
+    ),
+    (WARN_ARGUMENT_TYPE, "a rule needs another type than the tool's schema declares, so it denies"),
     (WARN_WARNINGS_LIMIT, "further warnings are not shown"),
 ];

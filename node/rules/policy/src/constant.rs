@@ -1,10 +1,13 @@
 //! The constants that conditions compare with, as owned, exact values.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use crate::fold::plain_chars;
 use crate::json::{Kind, ProfileLimits, Value, parse};
+use crate::limits::NAME_BYTES;
 use crate::number::{Decimal, NumberReading};
 
 /// A constant in a policy. It is never `null`, or a number that servers read differently.
@@ -46,6 +49,12 @@ impl Constant {
             Self::Array(_) => Kind::Array,
             Self::Object(_) => Kind::Object,
         }
+    }
+
+    /// Whether `text` is this constant as JSON.
+    pub(crate) fn is_spelled(&self, text: &str) -> bool {
+        text.len() <= NAME_BYTES
+            && parse(text.into(), &ProfileLimits::CALL).is_ok_and(|said| self.equals(said.root()))
     }
 
     /// Whether a call's value equals this constant. The value must have no duplicate keys.
@@ -110,6 +119,10 @@ fn compare_key(name: &str, key: Value<'_>) -> Ordering {
 pub(crate) struct ScalarSet {
     /// Sorted.
     texts: Box<[Box<str>]>,
+    /// The texts as [`plain_chars`], sorted.
+    plain_texts: Box<[String]>,
+    /// Bytes of the longest of those.
+    plain_bytes_max: usize,
     /// Sorted.
     numbers: Box<[Decimal]>,
     has_true: bool,
@@ -128,11 +141,36 @@ impl ScalarSet {
             members.has_true |= member.as_bool() == Some(true);
             members.has_false |= member.as_bool() == Some(false);
         }
+        let mut plain_texts =
+            Vec::from_iter(texts.iter().map(|it| String::from_iter(plain_chars(it))));
+        plain_texts.sort_unstable();
+        members.plain_bytes_max = plain_texts.iter().map(String::len).max().unwrap_or(0);
+        members.plain_texts = plain_texts.into();
         texts.sort_unstable();
         numbers.sort_unstable();
         members.texts = texts.into();
         members.numbers = numbers.into();
         members
+    }
+
+    /// The types of the members.
+    pub(crate) fn kinds(&self) -> Vec<Kind> {
+        let has = [
+            (Kind::String, !self.texts.is_empty()),
+            (Kind::Number, !self.numbers.is_empty()),
+            (Kind::Bool, self.has_true || self.has_false),
+        ];
+        has.into_iter().filter(|(_, has)| *has).map(|(kind, _)| kind).collect()
+    }
+
+    /// Whether the set has a text that differs from this one at most in case, form or spaces.
+    pub(crate) fn has_similar(&self, text: &str) -> bool {
+        if text.len() <= NAME_BYTES && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let lower = text.bytes().map(|byte| byte.to_ascii_lowercase());
+            return self.plain_texts.binary_search_by(|own| own.bytes().cmp(lower.clone())).is_ok();
+        }
+        let plain = String::from_iter(plain_chars(text).take(self.plain_bytes_max + 1));
+        self.plain_texts.binary_search(&plain).is_ok()
     }
 
     /// Whether the set contains `value`. `None` if no element has its type, or if it is an

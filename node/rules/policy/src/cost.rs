@@ -167,9 +167,11 @@ fn of_test(test: &Predicate) -> u64 {
             ParsedLanguage::Sql(_) => SQL,
         },
         Predicate::Has(test) => of_detector(test.detector),
-        Predicate::NotKnown(_) | Predicate::PathIn(_) | Predicate::UrlIn(_) => PLACE,
+        Predicate::Contains(_)
+        | Predicate::NotKnown(_)
+        | Predicate::PathIn(_)
+        | Predicate::UrlIn(_) => PLACE,
         Predicate::Amount(_)
-        | Predicate::Contains(_)
         | Predicate::Equals(_)
         | Predicate::Exists(_)
         | Predicate::Greater(_)

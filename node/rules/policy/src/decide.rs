@@ -22,6 +22,7 @@ use crate::model::{Amount, Condition, DefaultAction, Predicate, SchemaMode};
 use crate::path::{Found, Path, PathStep, read, root};
 use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
+use crate::similar::{could_pass, matches_respelled};
 use crate::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};
 use crate::{constant, limits};
 
@@ -371,14 +372,22 @@ fn selects_call(condition: &Condition, arguments: Option<Value<'_>>, inputs: &Ca
     _ = for_each(root(arguments), &condition.path.steps, &mut |end| {
         let own = match (end, &condition.test) {
             (PathEnd::NoElements, _) => return ControlFlow::Continue(()),
-            (PathEnd::At(found), test @ Predicate::Exists(_))
-            | (PathEnd::At(found @ Found::Value(_)), test) => evaluate(test, found, inputs),
+            (PathEnd::At(found), test @ Predicate::Exists(_)) => evaluate(test, found, inputs),
+            (PathEnd::At(Found::Value(value)), test) => selects_value(test, value, inputs),
             (PathEnd::At(Found::Absent | Found::Indeterminate), _) => Truth::Indeterminate,
         };
         truth = Some(if truth.is_none_or(|all| all == own) { own } else { Truth::Indeterminate });
         ControlFlow::Continue(())
     });
     truth.unwrap_or(Truth::Indeterminate)
+}
+
+fn selects_value(test: &Predicate, value: Value<'_>, inputs: &CallInputs) -> Truth {
+    let truth = restricts(test, Found::Value(value), inputs);
+    if truth == Truth::False && inputs.edition >= ConditionEdition::Fourth {
+        return matches_respelled(test, value).map_or(Truth::Indeterminate, Truth::from);
+    }
+    truth
 }
 
 fn amount_of(limit: &LimitPlan, arguments: Option<Value<'_>>) -> Charge {
@@ -414,14 +423,14 @@ pub(crate) fn holds_throughout(
 ) -> bool {
     let Condition { path: Path { steps, .. }, test, .. } = condition;
     if !condition.path.has_every() {
-        return evaluate(test, read(arguments, steps), inputs) == Truth::True;
+        return permits(test, read(arguments, steps), inputs) == Truth::True;
     }
     if is_oversized(condition, arguments) {
         return false;
     }
     let all_true = for_each(root(arguments), steps, &mut |end| match end {
         PathEnd::NoElements => ControlFlow::Break(()),
-        PathEnd::At(found) if evaluate(test, found, inputs) == Truth::True => {
+        PathEnd::At(found) if permits(test, found, inputs) == Truth::True => {
             ControlFlow::Continue(())
         }
         PathEnd::At(_) => ControlFlow::Break(()),
@@ -437,7 +446,7 @@ pub(crate) fn holds_somewhere(
 ) -> Truth {
     let Condition { path: Path { steps, .. }, test, .. } = condition;
     if !condition.path.has_every() {
-        return evaluate(test, read(arguments, steps), inputs);
+        return restricts(test, read(arguments, steps), inputs);
     }
     if is_oversized(condition, arguments) {
         return Truth::Indeterminate;
@@ -480,7 +489,7 @@ fn holds_below(
         let PathEnd::At(found) = end else {
             return ControlFlow::Continue(());
         };
-        match evaluate(test, found, inputs) {
+        match restricts(test, found, inputs) {
             Truth::True => return ControlFlow::Break(()),
             Truth::Indeterminate => truth = Truth::Indeterminate,
             Truth::False => {}
@@ -488,6 +497,32 @@ fn holds_below(
         ControlFlow::Continue(())
     });
     if all_not_true.is_break() { Truth::True } else { truth }
+}
+
+/// Evaluates a test of `deny_if` or of a limit. It is true for what a server could take for a
+/// match.
+#[inline]
+pub(crate) fn restricts(test: &Predicate, found: Found<'_>, inputs: &CallInputs) -> Truth {
+    match evaluate(test, found, inputs) {
+        Truth::False if is_near_miss(test, found, inputs) => Truth::True,
+        truth @ (Truth::True | Truth::False | Truth::Indeterminate) => truth,
+    }
+}
+
+/// Evaluates a test of `require`. A negated one is a denylist, as if it were under `deny_if`.
+#[inline]
+pub(crate) fn permits(test: &Predicate, found: Found<'_>, inputs: &CallInputs) -> Truth {
+    match (evaluate(test, found, inputs), test) {
+        (Truth::True, Predicate::Not(listed)) if is_near_miss(listed, found, inputs) => {
+            Truth::False
+        }
+        (truth, _) => truth,
+    }
+}
+
+fn is_near_miss(test: &Predicate, found: Found<'_>, inputs: &CallInputs) -> bool {
+    inputs.edition >= ConditionEdition::Fourth
+        && matches!(found, Found::Value(value) if could_pass(test, value))
 }
 
 /// Evaluates a test on the result of a path lookup.

@@ -1,7 +1,7 @@
-//! The editions of the conditions that parse text.
+//! The editions of the conditions.
 
-/// The meaning of the conditions `sql`, `shell` and `has`. A correction makes a new edition,
-/// because audits repeat old decisions.
+/// The meaning of conditions. A correction makes a new edition, because audits repeat old
+/// decisions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionEdition {
     /// Up to release 1.0.0.
@@ -11,7 +11,7 @@ pub enum ConditionEdition {
     /// The digits of a valid IBAN are no card number.
     Third,
     /// Each detector has its newest list, sees the names of fields, and looks through invisible
-    /// characters.
+    /// characters. A restriction also matches the spellings that a server could take for its value.
     #[default]
     Fourth,
 }

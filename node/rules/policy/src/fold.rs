@@ -1,4 +1,4 @@
-//! Unicode folding of keys, to detect keys that a lenient server could treat as equal.
+//! Unicode folding of keys and texts, to detect those that a lenient server could treat as equal.
 
 use alloc::string::String;
 
@@ -6,10 +6,36 @@ use caseless::Caseless as _;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::json::{Unescaped, Value};
+use crate::limits::NAME_BYTES;
 
 /// A key as lenient servers see it: NFKC, then full Unicode case folding.
 pub fn folded(key: &str) -> String {
     key.chars().nfkc().default_case_fold().collect()
+}
+
+/// A text without white space and invisible characters, in one letter case and Unicode form.
+pub(crate) fn plain_chars(text: &str) -> impl Iterator<Item = char> {
+    text.chars().filter(|c| !is_blank(*c)).nfkc().default_case_fold()
+}
+
+pub(crate) fn are_similar(one: &str, other: &str) -> bool {
+    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+    if one.len() <= NAME_BYTES && is_plain(one) && is_plain(other) {
+        return one.eq_ignore_ascii_case(other);
+    }
+    plain_chars(one).eq(plain_chars(other))
+}
+
+/// Whether a parser may trim or skip this character.
+pub(crate) fn is_blank(c: char) -> bool {
+    c.is_whitespace()
+        || c.is_control()
+        || matches!(
+            c,
+            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}'
+                | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fe00}'..='\u{fe0f}'
+                | '\u{feff}' | '\u{e0000}'..='\u{e0fff}'
+        )
 }
 
 /// Whether `key` folds to `folded`, which must be a result of [`folded`].

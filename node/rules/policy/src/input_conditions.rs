@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 
 use crate::constant::Constant;
 use crate::decide::{Truth, evaluate_value};
-use crate::fold::{folded, folds_to};
+use crate::edition::ConditionEdition;
+use crate::fold::{are_similar, folded, folds_to, plain_chars};
 use crate::inputs::CallInputs;
 use crate::json::{Kind, ProfileLimits, Value, parse_syntax, push_quoted};
 use crate::model::{Input, InputCheck, InputTest, Predicate};
@@ -45,7 +46,9 @@ impl InputTest {
             (InputCheck::Before(end), _) => inputs.time.map(|time| time.minute_of_day() < *end),
             (_, Found::Absent) if self.is_known(inputs) => return Truth::False,
             (_, Found::Absent | Found::Indeterminate) => None,
-            (_, Found::Value(value)) => self.texts(inputs).and_then(|all| is_among(value, &all)),
+            (_, Found::Value(value)) => {
+                self.texts(inputs).and_then(|all| is_among(value, &all, inputs.edition))
+            }
         };
         holds.map_or(Truth::Indeterminate, |holds| Truth::from(holds != self.is_negated))
     }
@@ -130,11 +133,15 @@ impl InputTest {
                 let mut sent = BTreeSet::new();
                 _ = for_each(root(arguments), &path.steps, &mut |end| {
                     if let PathEnd::At(Found::Value(value)) = end {
-                        sent.extend(value.as_str().map(|text| folded(&text)));
+                        sent.extend(
+                            value.as_str().map(|text| String::from_iter(plain_chars(&text))),
+                        );
                     }
                     ControlFlow::Continue(())
                 });
-                deciding.extend(all().filter(|group| sent.contains(&folded(group))));
+                deciding.extend(
+                    all().filter(|group| sent.contains(&String::from_iter(plain_chars(group)))),
+                );
             }
             _ => {}
         }
@@ -145,15 +152,21 @@ fn claims(inputs: &CallInputs) -> Option<Value<'_>> {
     Some(inputs.claims.as_ref()?.root())
 }
 
-/// A string that differs only in letter case or Unicode form is indeterminate, because some servers
+/// A string that differs only in case, form or spaces is indeterminate, because some servers
 /// take it for the same account and others do not.
-fn is_among(argument: Value<'_>, texts: &[Cow<'_, str>]) -> Option<bool> {
+fn is_among(
+    argument: Value<'_>,
+    texts: &[Cow<'_, str>],
+    edition: ConditionEdition,
+) -> Option<bool> {
     let sent = argument.as_str()?;
     if texts.contains(&sent) {
         return Some(true);
     }
     let is_alike = |text: &Cow<'_, str>| {
-        if sent.is_ascii() && text.is_ascii() {
+        if edition >= ConditionEdition::Fourth {
+            are_similar(&sent, text)
+        } else if sent.is_ascii() && text.is_ascii() {
             sent.eq_ignore_ascii_case(text)
         } else {
             folds_to(argument, &folded(text))

@@ -73,6 +73,11 @@ impl Path {
         })
     }
 
+    /// The path of a top-level argument.
+    pub(crate) fn of_argument(key: &str) -> Self {
+        Self { text: key.into(), steps: [key_step(key)].into() }
+    }
+
     /// Parses a path. The error includes its byte offset in `text`.
     pub(crate) fn parse(text: &str) -> Result<Self, (usize, PathFault)> {
         Self::parse_from(ARGUMENTS_ROOT, text)

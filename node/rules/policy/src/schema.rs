@@ -7,6 +7,7 @@
 mod build;
 mod equal;
 mod message;
+mod paths;
 mod references;
 mod validate;
 
@@ -19,6 +20,7 @@ use core::ops::RangeInclusive;
 
 use thiserror::Error;
 
+pub(crate) use self::paths::{JsonTypes, PathFit, SchemaPaths};
 use crate::goregex::SchemaPattern;
 use crate::json::{Json, Kind};
 use crate::number::Decimal;

@@ -250,6 +250,19 @@ impl PolicyStack {
         }
     }
 
+    /// See [`Policy::denial_reason`]. The row is the stack's.
+    pub fn denial_reason(
+        &self,
+        row: u32,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        inputs: &CallInputs,
+    ) -> Option<String> {
+        let (layer, own_row) = StackLayer::split(row);
+        let policy = self.policy(layer);
+        policy.denial_reason(own_row, tool, arguments, &inputs_for(policy, self, inputs))
+    }
+
     /// The guardrail that denies a method. It denies only those that its `methods.deny` names.
     pub fn guardrail_against(&self, method: &str) -> Option<StackLayer> {
         self.guardrail_layers().find(|(_, it)| it.denies_by_name(method)).map(|(layer, _)| layer)

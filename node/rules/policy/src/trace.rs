@@ -12,7 +12,8 @@ use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
 use crate::counters::Counters;
 use crate::decide::left_open;
 use crate::decide::{
-    Truth, charge, deferred, evaluate, is_oversized, matching_elements, stranger, unfit, value_test,
+    Truth, charge, deferred, evaluate, is_oversized, matching_elements, permits, restricts,
+    stranger, unfit, value_test,
 };
 use crate::explain::{Explanation, LimitCause, first_objection};
 use crate::inputs::CallInputs;
@@ -22,6 +23,8 @@ use crate::path::{self, Found, read, read_step, root};
 use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
 use crate::verdict::{Cause, Pin, Verdict};
+
+const RESPELLED: &str = "a server could take this spelling for a value that the rule lists";
 
 /// The step-by-step evaluation of one call.
 #[derive(Debug)]
@@ -114,7 +117,7 @@ pub struct TracedCondition<'p, 'd> {
     pub elements: Option<PathExpansions>,
     /// For `not_known`: the first value that is not known, as it was sent.
     pub unknown: Option<String>,
-    /// For `sql` and `shell`: the offending part of the value, in a sentence.
+    /// In a sentence, the offending part of a statement or command, or why a spelling matches.
     pub objection: Option<String>,
     /// Whether the decision names this condition.
     pub decides: bool,
@@ -223,11 +226,20 @@ pub struct TracedLimit<'p> {
 
 /// How the results for the elements of a `[*]` path are combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Over {
+pub(crate) enum Over {
     /// `require`: all must hold.
     All,
     /// `deny_if`: any is enough.
     Any,
+}
+
+impl Over {
+    fn evaluate(self, test: &Predicate, found: Found<'_>, inputs: &CallInputs) -> Truth {
+        match self {
+            Self::All => permits(test, found, inputs),
+            Self::Any => restricts(test, found, inputs),
+        }
+    }
 }
 
 impl Policy {
@@ -449,7 +461,7 @@ struct PathExpansion<'d> {
     truth: Truth,
 }
 
-fn look<'p, 'd>(
+pub(crate) fn look<'p, 'd>(
     row: &'p RuleRow,
     condition: &'p Condition,
     over: Over,
@@ -476,7 +488,7 @@ fn look<'p, 'd>(
                 true => TracedValue::Input,
                 false => found.into(),
             },
-            truth: evaluate(&condition.test, found, inputs),
+            truth: over.evaluate(&condition.test, found, inputs),
         };
         (reading, None)
     };
@@ -502,6 +514,11 @@ fn look<'p, 'd>(
         (Some(test), TracedValue::Value(value)) => {
             first_objection(test, Found::Value(value), &[], inputs)
         }
+        (None, TracedValue::Value(value))
+            if is_respelled(&condition.test, value, reading.truth, inputs) =>
+        {
+            Some(RESPELLED.to_owned())
+        }
         _ => None,
     };
     TracedCondition {
@@ -516,6 +533,12 @@ fn look<'p, 'd>(
         objection,
         decides,
     }
+}
+
+/// Whether `truth` differs from what the exact comparison gives.
+fn is_respelled(test: &Predicate, value: Value<'_>, truth: Truth, inputs: &CallInputs) -> bool {
+    let can_differ = !matches!(test, Predicate::Has(_) | Predicate::Matches(_));
+    can_differ && evaluate(test, Found::Value(value), inputs) != truth
 }
 
 impl<'d> From<Found<'d>> for TracedValue<'d> {
@@ -544,7 +567,7 @@ fn look_at_all<'d>(
     let all = for_each(root(arguments), steps, &mut |end| {
         let (seen, truth) = match end {
             PathEnd::NoElements => (TracedValue::NoElements, Truth::False),
-            PathEnd::At(found) => (found.into(), evaluate(&condition.test, found, inputs)),
+            PathEnd::At(found) => (found.into(), over.evaluate(&condition.test, found, inputs)),
         };
         let reading = PathExpansion { number: count, seen, truth };
         count += 1;

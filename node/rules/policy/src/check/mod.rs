@@ -63,6 +63,11 @@ pub fn load(text: &str) -> Result<Policy, Vec<Finding>> {
     read(text, Lints::Unwanted)
 }
 
+/// The JSON of a policy that has been checked.
+pub(crate) fn parse_policy(text: &str) -> Option<Json> {
+    parse_syntax(text.to_owned(), &LIMITS).ok()
+}
+
 #[derive(Clone, Copy)]
 enum Lints<'a> {
     Wanted(&'a dyn Fn(&str) -> bool),

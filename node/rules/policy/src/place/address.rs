@@ -2,13 +2,14 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 use thiserror::Error;
 use url::{Host, Url};
 
-use super::disguise::is_disguised;
+use super::disguise::{decoded, is_disguised};
+use crate::fold::folded;
 use crate::limits::URL_OR_PATH_BYTES;
 
 /// The list of a `url_in`.
@@ -24,6 +25,10 @@ struct AllowedUrl {
     path: Box<str>,
     /// `path` as seen by servers that merge slashes.
     path_merged: Box<str>,
+    has_usual_port: bool,
+    /// For [`AllowedUrls::may_have`]. The host of a wildcard begins with its dot.
+    loose_host: String,
+    loose_path: String,
 }
 
 #[derive(Debug)]
@@ -89,9 +94,46 @@ impl AllowedUrls {
         };
         self.0.iter().any(|place| place.has(&address))
     }
+
+    /// Whether some client or server could read the text as such a URL.
+    pub(crate) fn may_have(&self, text: &str) -> bool {
+        let Ok(PlainUrl { url, merged }) = read_address(text) else {
+            // Agents send an empty text for an optional argument that they do not use.
+            return !text.is_empty() && !self.has_only_other_hosts(text);
+        };
+        let readings = [Some(&url), merged.as_ref()].into_iter().flatten();
+        let paths = Vec::from_iter(readings.map(|it| loose_path(it.path())));
+        let host = loose_host(&url);
+        self.0.iter().any(|place| {
+            // A site usually serves, or redirects, the same pages under each scheme's own port.
+            let is_usual_port = url.port().is_none() && place.has_usual_port;
+            place.may_have_host(&host)
+                && (is_usual_port || place.port == url.port_or_known_default())
+                && paths.iter().any(|path| is_below(path, &place.loose_path))
+        })
+    }
+
+    /// Whether the URL's host is plain and in no entry. An odd path cannot change that.
+    fn has_only_other_hosts(&self, text: &str) -> bool {
+        let origin_end = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
+        let origin = text.get(..origin_end).and_then(|origin| read_address(origin).ok());
+        // A line break could begin another request.
+        !text.contains(char::is_control)
+            && origin.is_some_and(|origin| {
+                let host = loose_host(&origin.url);
+                !self.0.iter().any(|place| place.may_have_host(&host))
+            })
+    }
 }
 
 impl AllowedUrl {
+    fn may_have_host(&self, loose_host: &str) -> bool {
+        match self.host {
+            HostRule::Is(_) => loose_host == self.loose_host,
+            HostRule::Below(_) => loose_host.ends_with(&self.loose_host),
+        }
+    }
+
     fn parse(text: &str) -> Result<Self, UrlFault> {
         let (scheme, rest) = text.split_once("://").ok_or(UrlFault::NotAbsolute)?;
         let below = rest.strip_prefix("*.");
@@ -112,7 +154,11 @@ impl AllowedUrl {
             (Some(_), Some(Host::Domain(name))) => HostRule::Below(format!(".{name}").into()),
             (Some(_), Some(Host::Ipv4(_) | Host::Ipv6(_))) => return Err(UrlFault::Star),
         };
+        let dot = if below.is_some() { "." } else { "" };
         Ok(Self {
+            has_usual_port: url.port().is_none(),
+            loose_host: [dot, &loose_host(&url)].concat(),
+            loose_path: loose_path(without_last_slash(merged.as_ref().unwrap_or(&url).path())),
             scheme: url.scheme().into(),
             host,
             port: url.port_or_known_default(),
@@ -136,6 +182,20 @@ impl AllowedUrl {
             && is_below(url.path(), &self.path)
             && merged.as_ref().is_none_or(|merged| is_below(merged.path(), &self.path_merged))
     }
+}
+
+/// The same text for all spellings of a host.
+fn loose_host(url: &Url) -> String {
+    match url.host() {
+        None => String::new(),
+        Some(Host::Domain(name)) => name.trim_end_matches('.').to_ascii_lowercase(),
+        Some(Host::Ipv4(address)) => address.to_string(),
+        Some(Host::Ipv6(address)) => address.to_canonical().to_string(),
+    }
+}
+
+fn loose_path(path: &str) -> String {
+    folded(&decoded(path))
 }
 
 fn without_last_slash(path: &str) -> &str {

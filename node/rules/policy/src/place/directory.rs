@@ -6,7 +6,8 @@ use alloc::vec::Vec;
 
 use thiserror::Error;
 
-use super::disguise::{is_blank, is_disguised};
+use super::disguise::{decoded, is_disguised};
+use crate::fold::{folded, is_blank};
 use crate::limits::URL_OR_PATH_BYTES;
 
 /// The list of a `path_in`.
@@ -17,6 +18,45 @@ pub(crate) struct Directories(Box<[AllowedDirectory]>);
 struct AllowedDirectory {
     absolute: bool,
     segments: Box<[Box<str>]>,
+    loose: LoosePath,
+}
+
+/// A path as a server reads it that resolves `..`, decodes escapes, and ignores letter case and the
+/// dots and spaces at the end of a name.
+#[derive(Debug)]
+struct LoosePath {
+    is_absolute: bool,
+    /// Whether `..` has left the directory in which a relative path begins.
+    has_climbed: bool,
+    names: Vec<String>,
+}
+
+impl LoosePath {
+    fn of(text: &str) -> Self {
+        let is_absolute = text.starts_with('/');
+        let mut path = Self { is_absolute, has_climbed: false, names: Vec::new() };
+        for segment in segments(&folded(&decoded(text))) {
+            if segment == ".." {
+                path.has_climbed |= path.names.pop().is_none() && !is_absolute;
+            } else {
+                path.names.push(segment.trim_end_matches(['.', ' ']).into());
+            }
+        }
+        path
+    }
+
+    /// The server's working directory is not known. It is assumed to be outside this directory.
+    fn may_contain(&self, path: &Self) -> bool {
+        let own = &self.names[..];
+        let suffixes = |names: &'_ [String]| 0..=names.len().saturating_sub(1);
+        match (self.is_absolute, path.is_absolute) {
+            (true, false) => suffixes(own).any(|at| path.names.starts_with(own.split_at(at).1)),
+            (false, _) if path.is_absolute || path.has_climbed => {
+                suffixes(&path.names).any(|at| path.names.split_at(at).1.starts_with(own))
+            }
+            (true, true) | (false, _) => path.names.starts_with(own),
+        }
+    }
 }
 
 /// Why a text is not a valid directory for `path_in`.
@@ -59,6 +99,17 @@ impl Directories {
     pub(crate) fn have(&self, text: &str) -> bool {
         read_path(text).is_ok() && self.0.iter().any(|directory| directory.has(text))
     }
+
+    /// Whether some server could read the text as such a path.
+    pub(crate) fn may_have(&self, text: &str) -> bool {
+        // A server may normalise Unicode before it looks for escapes or a scheme.
+        let normalised = folded(text);
+        if !text.is_empty() && (read_path(text).is_err() || read_path(&normalised).is_err()) {
+            return true;
+        }
+        let path = LoosePath::of(&normalised);
+        self.0.iter().any(|directory| directory.loose.may_contain(&path))
+    }
 }
 
 impl AllowedDirectory {
@@ -68,7 +119,8 @@ impl AllowedDirectory {
         if segments.iter().any(|segment| **segment == *"..") {
             return Err(DirectoryFault::Parent);
         }
-        Ok(Self { absolute: text.starts_with('/'), segments: segments.into() })
+        let loose = LoosePath::of(text);
+        Ok(Self { absolute: text.starts_with('/'), segments: segments.into(), loose })
     }
 
     /// Walks the path as the server will, so a path that leaves the directory and returns is

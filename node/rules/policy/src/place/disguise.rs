@@ -4,6 +4,8 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::fold::is_blank;
+
 /// A path with more layers of percent-encoding counts as disguised, whatever it contains.
 const ENCODINGS: usize = 4;
 
@@ -29,6 +31,15 @@ pub(super) fn is_disguised(path: &str) -> bool {
         }
     }
     true
+}
+
+/// A path without its percent escapes. It must not be disguised.
+pub(super) fn decoded(path: &str) -> String {
+    let mut bytes = path.as_bytes().to_vec();
+    for _ in 0..ENCODINGS {
+        bytes = decode(&bytes).unwrap_or(bytes);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 fn shows_it(text: &str) -> bool {
@@ -91,16 +102,4 @@ fn is_dots_to_some(segment: &str) -> bool {
     let name = segment.split(';').next().unwrap_or_default();
     let is_dot = |c| matches!(c, '.' | '\u{2024}'..='\u{2026}' | '\u{fe52}' | '\u{ff0e}');
     name.contains(is_dot) && name.chars().all(|c| is_dot(c) || is_blank(c))
-}
-
-/// Whether a parser may trim or skip this character.
-pub(super) fn is_blank(c: char) -> bool {
-    c.is_whitespace()
-        || c.is_control()
-        || matches!(
-            c,
-            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}'
-                | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{fe00}'..='\u{fe0f}'
-                | '\u{feff}' | '\u{e0000}'..='\u{e0fff}'
-        )
 }

@@ -1,7 +1,7 @@
 //! URL and directory matching for `url_in` and `path_in`.
 //!
-//! A value that two common parsers would read as different locations never matches, because the
-//! server uses its own parser and the check must hold for that one.
+//! The server uses its own parser, and the check must hold for that one. So a value that two common
+//! parsers would read as different locations is in no allowlist, and may be in every denylist.
 
 mod address;
 mod directory;

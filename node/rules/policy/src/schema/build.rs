@@ -92,7 +92,7 @@ impl Schema {
 }
 
 /// Drafts 4 and 6 are read as draft 7, and 2019-09 as 2020-12. None: another dialect.
-fn is_draft_7(dialect: Value<'_>) -> Option<bool> {
+pub(super) fn is_draft_7(dialect: Value<'_>) -> Option<bool> {
     let address = dialect.as_str()?;
     let path = address.split_once("://json-schema.org/")?.1;
     match path.trim_end_matches('#').strip_suffix("schema")? {

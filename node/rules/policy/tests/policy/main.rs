@@ -24,6 +24,8 @@ mod fast;
 #[cfg(test)]
 mod finding_locations;
 #[cfg(test)]
+mod fit;
+#[cfg(test)]
 mod goregex;
 #[cfg(test)]
 mod inputs;
@@ -52,6 +54,8 @@ mod schemas;
 mod shell;
 #[cfg(test)]
 mod sizes;
+#[cfg(test)]
+mod spellings;
 #[cfg(test)]
 mod sql;
 #[cfg(test)]

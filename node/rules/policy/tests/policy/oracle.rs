@@ -2,7 +2,8 @@
 //!
 //! The interpreter shares no code with the crate: `serde_json` parses documents, and numbers are
 //! strings of digits. Key folding, host equivalence and pattern matching come from tables that
-//! cover everything the generator writes.
+//! cover everything the generator writes. It knows no other spellings, so it is the reference for
+//! the third edition, and the newest may only deny more.
 
 pub(crate) mod generate;
 mod inputs;
@@ -13,7 +14,7 @@ mod place;
 use std::collections::BTreeMap;
 
 use tollbook_fuzz::{EncodingStyle, SeededRng, Tree};
-use tollbook_policy::{Counters, MethodDecision, Policy};
+use tollbook_policy::{ConditionEdition, Counters, MethodDecision, Policy};
 
 use self::naive::{By, Denial};
 use crate::common::{document, load, run};
@@ -69,6 +70,7 @@ fn compiled_and_naive_agree() {
         let policy = load(&text);
         methods_agree(&policy, &tree, &text);
         let (mut counters, mut used) = (Counters::new(), naive::Used::new());
+        counters.inputs.edition = ConditionEdition::Third;
         for _ in 0..CALLS {
             let (tool, args) = generate::call(&mut dice, &tree);
             let args_text = args.as_ref().map(|args| args.write(EncodingStyle::Plain));
@@ -78,6 +80,10 @@ fn compiled_and_naive_agree() {
             assert_eq!(policy.shows(tool), naive::shows(&tree, tool), "{}", what());
             let ours = run(&policy, &mut counters, tool, args_read);
             let theirs = naive::decide(&tree, tool, args.as_ref(), &mut used);
+            if theirs.as_ref().is_some_and(|denial| denial.by != By::Limit) {
+                let newest = run(&policy, &mut Counters::new(), tool, args_read);
+                assert!(newest.is_some(), "{}", what());
+            }
             *tally.entry(theirs.as_ref().map(|denial| denial.by)).or_default() += 1;
             let ours = ours.map(|ours| (ours.rule, ours.pointer, ours.reason, ours.message));
             let theirs = theirs.map(|denial| {

@@ -133,7 +133,7 @@ false         npx --other echo db"#;
 }
 
 #[test]
-fn from_the_fourth_edition_a_flag_exempts_only_if_its_program_reads_it() {
+fn from_the_fourth_edition_a_flag_exempts_only_if_its_executable_reads_it() {
     let rule = json!({
         "blocked": ["wipe !-n|--dry-run", "far !-G", "db !-c=<text:query>", "old !-list"],
         "flags": [

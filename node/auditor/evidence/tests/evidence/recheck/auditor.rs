@@ -143,8 +143,9 @@ fn what_no_call_had_is_untested_unless_the_auditor_expects_that() {
         ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "", "incomplete"),
         ([cap("pay", "args.value"), cap("pai", "args.value")].join(","), "pai", "passed"),
         (budget("eur"), "", "passed"),
-        (budget("EUR"), "", "incomplete"),
-        (budget("EUR"), "/tools/pay/limits/c", "passed"),
+        (budget("EUR"), "", "passed"),
+        (budget("USD"), "", "incomplete"),
+        (budget("USD"), "/tools/pay/limits/c", "passed"),
         (duties("args.to"), "", "passed"),
         (duties("args.too"), "args.too", "incomplete"),
     ] {
