@@ -5,6 +5,7 @@
 
 mod argument;
 mod asking;
+mod kept;
 mod rates;
 mod rules;
 mod running;
@@ -79,8 +80,9 @@ pub struct LearnedTool {
     pub name: String,
     /// How many calls it had.
     pub calls: u64,
-    /// Calls that one grant may make in a minute and in a day; null if the calls had no times.
-    pub limits: Option<[u64; 2]>,
+    /// Calls that one grant may make in a minute and in a day; null if the calls had no times. Each
+    /// is null if the calls do not span its window.
+    pub limits: Option<[Option<u64>; 2]>,
     /// Ordered by path.
     pub arguments: Vec<LearnedArgument>,
 }
@@ -119,12 +121,18 @@ pub struct Learner {
     asks: bool,
     server: Option<String>,
     definitions: BTreeMap<String, DescribedTool>,
+    kept: Option<JsonValue>,
 }
 
 impl Learner {
     /// Makes the policy ask for approval of what was not seen, where it would otherwise deny.
     pub const fn ask_for_unseen(&mut self) {
         self.asks = true;
+    }
+
+    /// Makes the policy keep the rules of this one, so that it only narrows it.
+    pub fn keep_rules_of(&mut self, policy: JsonValue) {
+        self.kept = Some(policy);
     }
 
     /// Gives the server's name and tools, which show what was not seen.
@@ -208,6 +216,9 @@ impl Learner {
         if !self.methods.is_empty() {
             set(&mut document, "methods", json!({"allow": JsonValue::from_iter(self.methods)}));
         }
+        if let Some(active) = self.kept {
+            document = kept::narrowed(active, document);
+        }
         Ok(LearnedPolicy {
             policy: formatted(&document)?,
             calls: self.calls,
@@ -228,8 +239,9 @@ impl Learner {
             push(&mut entry, "labels", label.into());
         }
         let widened = |peak: u64| peak + (peak * u64::from(margin_percent)).div_ceil(100);
-        let limits = self.rates.peaks(tool.number).map(|peaks| peaks.map(widened));
+        let limits = self.rates.peaks(tool.number).map(|peaks| peaks.map(|it| it.map(widened)));
         for (window, max) in ["minute", "day"].into_iter().zip(limits.into_iter().flatten()) {
+            let Some(max) = max else { continue };
             let counter = counter_name(name, tool.number);
             let mut limit = json!({
                 "counter": counter, "window": window, "scope": "grant", "max": max,

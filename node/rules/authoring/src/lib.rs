@@ -6,6 +6,7 @@ pub mod cedar;
 pub mod classify;
 mod document;
 pub mod facts;
+pub mod fit;
 mod labels;
 pub mod learn;
 pub mod library;

@@ -12,6 +12,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use tollbook_policy::KnownTools;
+
 pub use self::agents::AgentPolicy;
 use self::rule::LibraryRule;
 use crate::classify::{
@@ -181,6 +183,13 @@ impl LibraryEntry {
             let named = BTreeSet::from_iter(tools.iter().flat_map(|it| dialects(it, server)));
             !named.is_empty() && named.iter().all(|it| it.name() != own)
         })
+    }
+
+    /// Lets a policy name the entry's tools, and the arguments that its rules test.
+    pub(crate) fn add_names(&'static self, known: &mut KnownTools<'_>) {
+        for name in self.tools.keys() {
+            known.expect(name, self.rules.iter().flat_map(|rule| rule.arguments_of(name)));
+        }
     }
 
     pub(crate) fn known_tools(&'static self) -> impl Iterator<Item = KnownTool> {

@@ -92,6 +92,12 @@ impl DescribedTool {
         &self.name
     }
 
+    /// The definition as JSON.
+    #[must_use]
+    pub fn text(&self) -> String {
+        self.definition.to_string()
+    }
+
     /// Its description and titles.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         let places = ["/description", "/title", "/annotations/title"].into_iter();

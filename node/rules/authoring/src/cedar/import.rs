@@ -9,7 +9,7 @@ use thiserror::Error;
 use super::dialect::normalize;
 use super::formula::Formula;
 use super::parse::{CedarExpr, CedarPolicy, ExprForm, policies};
-use super::tags::may_pass_without_tag;
+use super::tags::{may_pass_without_tag, read_id_as_subject};
 use super::to_policy::{SureResults, translate};
 use super::{ACTION, SEPARATOR, TranslationNote, placed};
 use crate::document::{UnwritablePolicy, formatted, name_fault, set};
@@ -93,6 +93,8 @@ struct NamedEntities<'p> {
     actions: BTreeMap<&'p str, usize>,
 }
 
+const OAUTH_USER: &str = "AgentCore::OAuthUser";
+
 /// Translates Cedar policies. Every holder of a grant counts as their principal.
 pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, CedarError> {
     if text.len() > CEDAR_BYTES_MAX {
@@ -105,6 +107,9 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
         return Err(CedarError::Empty);
     }
     let dialect = normalize(&mut all);
+    if NamedEntities::of(&all).principals.iter().eq(&[OAUTH_USER]) {
+        all.iter_mut().flat_map(|policy| &mut policy.conditions).for_each(read_id_as_subject);
+    }
     let named = NamedEntities::of(&all);
     let scope = named.scope(options, dialect.is_plain)?;
     let mut translation = SetTranslation::new(&all);
@@ -240,7 +245,7 @@ impl<'a> RequestScope<'a> {
     fn decides(self, expr: &CedarExpr) -> Option<bool> {
         match &expr.form {
             ExprForm::Is(of, kind) if of.is_variable("principal") => {
-                let is_caller = ["AgentCore::OAuthUser", "AgentCore::IamEntity"].contains(&&**kind);
+                let is_caller = [OAUTH_USER, "AgentCore::IamEntity"].contains(&&**kind);
                 self.principal.filter(|_| is_caller).map(|own| own == kind)
             }
             ExprForm::Is(of, kind) if of.is_variable("resource") => {

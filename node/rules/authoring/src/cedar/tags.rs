@@ -22,6 +22,20 @@ pub(super) fn read_claim(expr: &CedarExpr) -> Option<String> {
     claim_path(expr, "getTag")
 }
 
+/// The ID of an OAuth user is the claim `sub` of their token.
+pub(super) fn read_id_as_subject(condition: &mut CedarExpr) {
+    condition.rewrite(&mut |expr| {
+        if let ExprForm::Field(of, key) = &expr.form
+            && of.is_variable("principal")
+            && key == "id"
+        {
+            let operands = [ExprForm::Variable("principal".into()), ExprForm::Text("sub".into())];
+            let operands = operands.map(|form| CedarExpr { at: expr.at, form });
+            expr.form = ExprForm::Apply("getTag".into(), operands.into());
+        }
+    });
+}
+
 /// The claim that `principal.hasTag(…)` tests.
 pub(super) fn tested_claim(expr: &CedarExpr) -> Option<String> {
     claim_path(expr, "hasTag")

@@ -20,10 +20,13 @@ pub(super) struct PeakRates {
     windows: [CurrentWindow; 2],
     /// Peak calls per minute and per day, keyed by tool number.
     peaks: HashMap<usize, [u64; 2]>,
+    /// The times of the first and the last call of any tool.
+    period: Option<(u64, u64)>,
 }
 
 impl PeakRates {
     pub(super) fn count(&mut self, tool: usize, grant: &str, time: u64) {
+        self.period.get_or_insert((time, time)).1 = time;
         for (window, length) in self.windows.iter_mut().zip([MINUTE_US, DAY_US]) {
             if time / length > window.number {
                 *window = CurrentWindow { number: time / length, counts: HashMap::new() };
@@ -43,7 +46,11 @@ impl PeakRates {
         }
     }
 
-    pub(super) fn peaks(&self, tool: usize) -> Option<[u64; 2]> {
-        self.peaks.get(&tool).copied()
+    /// Calls from a part of a window say nothing about a whole one, so that has no peak.
+    pub(super) fn peaks(&self, tool: usize) -> Option<[Option<u64>; 2]> {
+        let (first, last) = self.period?;
+        let [minute, day] = *self.peaks.get(&tool)?;
+        let spans = |length| last.saturating_sub(first) >= length;
+        Some([spans(MINUTE_US).then_some(minute), spans(DAY_US).then_some(day)])
     }
 }

@@ -154,10 +154,10 @@ impl CommandRow {
         let mut all = Vec::from_iter(effects.into_iter().flatten().chain(proposes).cloned());
         if let Some(remote) = &self.remote {
             let RemoteVerbs { verb, groups, dry_run, also_reads, proposes } = remote;
-            let program = self.executables.split('|').next().unwrap_or_default();
+            let executable = self.executables.split('|').next().unwrap_or_default();
             let mut reading = verb.reading().0.to_owned();
             if !groups.is_empty() {
-                reading = format!("{program}-reads");
+                reading = format!("{executable}-reads");
                 patterns.insert(reading.clone(), remote.reading_after_groups().into());
             }
             let dry_run = dry_run.as_ref().map(|flags| format!("!{flags}")).unwrap_or_default();
@@ -165,7 +165,7 @@ impl CommandRow {
             let proposes = proposes.iter().filter(|_| list != CommandList::Risks);
             let mut passing = also_reads.iter().chain(proposes).peekable();
             if passing.peek().is_some() {
-                let name = format!("{program}-passes");
+                let name = format!("{executable}-passes");
                 entry = format!("{entry} !<subcommands:{name}>");
                 patterns.insert(name, phrases_pattern(passing).into());
             }

@@ -67,6 +67,12 @@ impl LibraryRule {
         self.restricts_execution && self.arguments.values().any(|tools| tools.contains(tool))
     }
 
+    /// The top-level arguments that the rule tests in this tool.
+    pub(crate) fn arguments_of(&self, tool: &str) -> impl Iterator<Item = &str> {
+        let paths = self.arguments.iter().filter(move |(_, tools)| tools.contains(tool));
+        paths.filter_map(|(path, _)| path.split(['.', '[']).next())
+    }
+
     /// The dialect of SQL that the rule parses.
     pub(crate) fn dialect(&self) -> Option<&str> {
         self.value.get("dialect")?.as_str()

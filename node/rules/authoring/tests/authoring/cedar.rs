@@ -103,7 +103,7 @@ fn export_reports_and_denies_conditions_on_the_caller() {
 
 #[test]
 fn import_reports_and_denies_untranslatable_conditions() {
-    let tag = r#"when { principal.id == "admin" }"#;
+    let tag = r#"when { principal.name == "admin" }"#;
     let forbids = permit("b", "") + &permit("b", tag).replace("permit", "forbid");
     let imported = import(&(permit("a", tag) + &forbids), ImportOptions::default()).unwrap();
     let places = Vec::from_iter(imported.notes.iter().map(|note| (note.line, note.column)));
@@ -111,6 +111,15 @@ fn import_reports_and_denies_untranslatable_conditions() {
     assert!(imported.notes[0].message.contains("principal"));
     let policy = check(&imported.policy).unwrap();
     assert!(!policy.shows("a") && !policy.shows("b"));
+}
+
+#[test]
+fn the_id_of_an_oauth_user_is_the_claim_sub_and_that_of_an_iam_entity_is_unknown() {
+    let own = permit("t", "when { context.input.employee == principal.id }");
+    let policy = |text: &str| import(text, ImportOptions::default()).unwrap();
+    assert_eq!(policy(&own).policy, policy(&own.replace(".id", r#".getTag("sub")"#)).policy);
+    assert!(policy(&own).notes.is_empty() && policy(&own).policy.contains("user.claims.sub"));
+    assert!(!check(&policy(&own.replace("OAuthUser", "IamEntity")).policy).unwrap().shows("t"));
 }
 
 #[test]

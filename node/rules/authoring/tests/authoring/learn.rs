@@ -174,7 +174,7 @@ fn rates_are_the_peaks_of_one_grant_with_the_margin() {
         }
     }
     let learned = learner.finish(20).unwrap();
-    assert_eq!(learned.tools[0].limits, Some([12, 18]));
+    assert_eq!(learned.tools[0].limits, Some([Some(12), Some(18)]));
     let (policy, mut counters) = (check(&learned.policy).unwrap(), Counters::new());
     let allowed =
         (0..20).filter(|_| decision(&policy, &mut counters, "t", r#"{"q":1}"#) == "allow");
@@ -188,4 +188,43 @@ fn a_learned_policy_labels_the_results_that_other_policies_test() {
     learner.call(ObservedCall { tool: "read_email", made: None, arguments });
     let policy = check(&learner.finish(0).unwrap().policy).unwrap();
     assert_eq!(Vec::from_iter(policy.labels()), ["private", "untrusted"]);
+}
+
+#[test]
+fn a_limit_comes_only_from_calls_that_span_its_window() {
+    for (seconds, limits) in [(5, [None; 2]), (3_600, [Some(1), None]), (86_400, [Some(1); 2])] {
+        let mut learner = Learner::default();
+        for time in [0, seconds * 1_000_000] {
+            let made = Some(("a", time));
+            learner.call(ObservedCall { tool: "t", made, arguments: KnownArguments::Names(&[]) });
+        }
+        let learned = learner.finish(0).unwrap();
+        assert_eq!(learned.tools[0].limits, Some(limits));
+        assert_eq!(check(&learned.policy).unwrap().limits().len(), limits.iter().flatten().count());
+    }
+}
+
+#[test]
+fn a_policy_that_keeps_the_active_rules_only_narrows_it() {
+    let mut learner = Learner::default();
+    let large = json!({"path": "args.amount", "op": "gt", "value": 100});
+    learner.keep_rules_of(json!({"version": "1", "hide": ["drop"], "tools": {
+        "pay": {"deny_if": [{"ask": "1h", "conditions": [large]}]}, "unused": {}
+    }}));
+    for (tool, amount) in [("pay", 50), ("pay", 200), ("removed", 1)] {
+        let arguments = parse(json!({"amount": amount}).to_string(), &ProfileLimits::CALL).unwrap();
+        let arguments = KnownArguments::Values(Some(arguments.root()));
+        learner.call(ObservedCall { tool, made: None, arguments });
+    }
+    let policy = check(&learner.finish(0).unwrap().policy).unwrap();
+    for (tool, call, wanted) in [
+        ("pay", r#"{"amount":50}"#, "allow"),
+        ("pay", r#"{"amount":200}"#, "ask"),
+        ("pay", r#"{"amount":50,"to":"eve"}"#, "deny"),
+        ("unused", "{}", "deny"),
+        ("removed", r#"{"amount":1}"#, "deny"),
+    ] {
+        assert_eq!(decision(&policy, &mut Counters::new(), tool, call), wanted, "{tool} {call}");
+    }
+    assert!(policy.names_tool("drop"));
 }

@@ -20,6 +20,8 @@ mod exceptions;
 #[cfg(test)]
 mod facts;
 #[cfg(test)]
+mod fit;
+#[cfg(test)]
 mod guarded;
 #[cfg(test)]
 mod learn;
