@@ -37,8 +37,8 @@ POLICY = {
     "methods": {"allow": ["roots/*"], "deny": ["subscriptions/*", "completion/*"]},
 }
 # Small and short, so that a trouble takes no longer than it must.
-CONFIG = {"LIMITS_REPLY_BYTES": "1MiB", "LIMITS_UPSTREAM_CONNECTIONS": "6", "LIMITS_REFUSALS_PER_SECOND": "1",
-          "LIMITS_REFUSALS_BURST": "30", "DEADLINES_CALL": "3s", "DEADLINES_ADMIT": "1s"}
+CONFIG = {"LIMITS_REPLY_BYTES": "1MiB", "LIMITS_UPSTREAM_CONNECTIONS": "6",
+          "DEADLINES_CALL": "3s", "DEADLINES_ADMIT": "1s"}
 
 
 class Way:
@@ -106,17 +106,6 @@ def method(name):
     return lambda _way, request, message: change(request, message, "x", name)
 
 
-def over_budget(way, request, message):
-    denied = copy(request)
-    change(denied, message, "create_refund")
-    for _ in range(1000):
-        if b"-31004" in way.front.send(denied).body:
-            break
-    reply = way.front.send(request)
-    time.sleep(1.5)  # until there is a little budget again
-    return reply
-
-
 def busy(way, request, message):
     """All connections to the server are taken."""
     hanging = copy(request)
@@ -150,7 +139,6 @@ REQUESTS = {
     "an unknown method": method("no/such"),
     "a denied method": method("completion/complete"),
     "a state of somebody else": text(b'"arguments": {', b'"requestState": "x", "arguments": {'),
-    "too many refusals": over_budget,
     "no place": busy,
     "a server that is down": down,
 }

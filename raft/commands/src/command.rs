@@ -51,8 +51,8 @@ pub use tollbook_audit::Micros;
 
 pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
 pub use calls::{
-    Cause, Charge, Decision, Element, Intent, IntentFrom, List, Outcome, PlaintextArgument,
-    RejectionCounts, Status,
+    Cause, Charge, CountedDenials, Decision, Element, Intent, IntentFrom, List, Outcome,
+    PlaintextArgument, RejectionCounts, Status,
 };
 pub use capture::generation_of;
 pub use capture::{
@@ -549,6 +549,8 @@ pub enum Command {
     ServerKeysMove(Box<ServerPut>, Vec<CredentialPut>),
     /// See [`RecoveryCommand`].
     Recovery(Box<RecoveryCommand>),
+    /// Like `Refused`, for denied calls beyond their grant's budget.
+    DenialsCounted(Vec<CountedDenials>),
 }
 
 impl From<RecoveryCommand> for Command {
@@ -702,7 +704,7 @@ impl Command {
             | Self::Check(_)
             | Self::MarksRestore { .. } => RELEASE_1_1,
             Self::ProcessRestart { .. } => RELEASE_1_2,
-            Self::ServerKeysMove(..) | Self::Recovery(_) => RELEASE_2_0,
+            Self::ServerKeysMove(..) | Self::Recovery(_) | Self::DenialsCounted(_) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -460,7 +460,9 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Outcome(_) | Command::OutcomeCause { .. } => "outcome",
         Command::List(_) => "list",
         Command::Issuer(_) => "issuer",
-        Command::Refused(_) | Command::RefusedWorkloads(_) => "refused",
+        Command::Refused(_) | Command::RefusedWorkloads(_) | Command::DenialsCounted(_) => {
+            "refused"
+        }
         Command::NodeStart { .. } => "node_start",
         Command::NodeStop { .. } => "node_stop",
         Command::Settle { .. } => "settle",

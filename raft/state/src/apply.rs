@@ -260,6 +260,7 @@ impl State {
             }
             Command::List(list) => self.list(entry, &list, None),
             Command::Refused(refused) => self.refused(entry, &refused),
+            Command::DenialsCounted(counted) => self.denials_counted(entry, &counted),
             Command::RefusedWorkloads(refused) => self.refused_workloads(entry, &refused),
             Command::NodeStart { software, start, speaks } => {
                 self.node_start(entry, by.start(software, start, speaks))

@@ -529,6 +529,10 @@ fn refused(w: &mut RecordWriter<'_>, record: &RefusedRecord<'_>) {
     w.text("grant", record.grant, ID_BYTES_MAX);
     w.text("reason", record.reason, ID_BYTES_MAX);
     w.integer("count", record.count);
+    if let Some([tool, rule]) = record.denied {
+        w.text("tool", tool, NAME_BYTES_MAX);
+        w.text("rule", rule, TEXT_BYTES_MAX);
+    }
 }
 
 fn seal(w: &mut RecordWriter<'_>, record: &SealRecord<'_>) {

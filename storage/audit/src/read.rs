@@ -703,6 +703,10 @@ fn refused<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<()
     view.grant = Some(c.text("grant")?);
     c.text("reason")?;
     c.integer("count")?;
+    if c.newer.is_some() {
+        c.optional("tool")?;
+        c.optional("rule")?;
+    }
     Ok(())
 }
 

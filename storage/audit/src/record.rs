@@ -426,6 +426,8 @@ pub struct RefusedRecord<'a> {
     pub grant: &'a str,
     pub reason: &'a str,
     pub count: u64,
+    /// For denied calls: their tool or method, and the rule that denied them.
+    pub denied: Option<[&'a str; 2]>,
 }
 
 /// A count of the failed authentications of one source and reason within one second.

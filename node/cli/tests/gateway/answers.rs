@@ -7,12 +7,18 @@ use crate::client::Response;
 /// The message that tells an agent that its call may have run.
 pub(crate) const UNKNOWN: &str = "outcome unknown: the call may have run; do not repeat it";
 
+/// The `_meta` in which the gateway states its decision.
+pub(crate) fn stated(decision: &str, execution: &str) -> Value {
+    json!({ "tollbook/decision": { "decision": decision, "execution": execution } })
+}
+
 /// Asserts 503 (or 200 for legacy clients) with `Retry-After`: nothing was forwarded, and a retry
 /// may succeed.
 pub(crate) fn assert_unavailable(response: &Response, id: &Value, why: &str) {
     assert!([200, 503].contains(&response.status), "{}", response.text());
     assert_eq!(response.header("retry-after"), Some("1"));
-    let error = json!({ "code": -31003, "message": format!("not forwarded: {why}") });
+    let data = json!({ "_meta": stated("none", "did_not_run") });
+    let error = json!({ "code": -31003, "message": format!("not forwarded: {why}"), "data": data });
     assert_eq!(response.json(), json!({ "jsonrpc": "2.0", "id": id, "error": error }));
 }
 
@@ -27,9 +33,12 @@ pub(crate) fn assert_unanswered(response: &Response, why: &str) {
     assert!(!message.contains("unknown"), "{message}");
 }
 
-/// Asserts 502 (or 200 for legacy clients) with -31006: the server failed, and nothing ran.
+/// Asserts 502 (or 200 for legacy clients) with -31006: the server failed, and nothing ran unless
+/// `why` says otherwise.
 pub(crate) fn assert_upstream(response: &Response, why: &str) {
     assert!([200, 502].contains(&response.status), "{}", response.text());
-    let error = json!({ "code": -31006, "message": format!("the server: {why}") });
+    let execution = if why.ends_with("may have run") { "may_have_run" } else { "did_not_run" };
+    let data = json!({ "_meta": stated("allow", execution) });
+    let error = json!({ "code": -31006, "message": format!("the server: {why}"), "data": data });
     assert_eq!(response.json(), json!({ "jsonrpc": "2.0", "id": 1, "error": error }));
 }

@@ -339,10 +339,12 @@ impl RowHarness {
     }
 }
 
-/// Asserts that a denial has advice with its call ID, and removes the advice.
+/// Asserts that a denial states the decision and has advice with its call ID, and removes both.
 fn without_advice(row: &Row, mut answer: Value) -> Value {
     let advice = match row.refusal.as_str() {
         "Denied" if answer["result"].is_object() => {
+            let meta = answer["result"].as_object_mut().unwrap().remove("_meta");
+            assert_eq!(meta, Some(crate::answers::stated("deny", "did_not_run")));
             answer["result"]["content"].as_array_mut().unwrap().pop().unwrap()["text"].take()
         }
         "MethodDenied" if answer["error"].is_object() => {

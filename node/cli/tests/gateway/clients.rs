@@ -31,11 +31,7 @@ fn error(response: &Response) -> (u16, Value, i64) {
 /// Official legacy clients end their session on any status other than 2xx.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_legacy_client_gets_rejections_as_errors_with_status_200() {
-    let edit = |config: &mut Config| {
-        config.limits.refusals_burst = 2;
-        config.limits.refusals_per_second = 1;
-    };
-    let gateway = Gateway::with(edit).await;
+    let gateway = Gateway::start().await;
     let server = MockUpstream::saying("").await;
     let gone = gateway.grant_for(gateway.server(server.address).await, ALLOW).await;
     let address = server.address;
@@ -55,20 +51,6 @@ async fn a_legacy_client_gets_rejections_as_errors_with_status_200() {
     let late = r#"{"jsonrpc":"2.0","id":7,"result":{"action":"accept"}}"#;
     let late = gateway.ask(&RawRequest::legacy(&gone, None, late)).await;
     assert_eq!((late.status, late.body.len()), (202, 0));
-
-    let spent = gateway.grant(r#"{"version":"1"}"#).await;
-    let (modern, legacy) = both(&spent, "{}");
-    let mut over = gateway.ask(&modern).await;
-    for _ in 0..20 {
-        over = gateway.ask(&modern).await;
-        if over.status != 200 {
-            break;
-        }
-    }
-    assert_eq!(error(&over), (429, json!(1), -31_004));
-    let over = gateway.ask(&legacy).await;
-    assert_eq!(error(&over), (200, json!(1), -31_004));
-    assert_eq!(over.header("retry-after"), Some("1"));
     gateway.stop().await;
 }
 

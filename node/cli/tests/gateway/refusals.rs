@@ -275,38 +275,32 @@ async fn an_edit_of_the_policy_resets_no_counter() {
     gateway.stop().await;
 }
 
-/// `Refusal::OverBudget`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_grant_over_its_budget_of_refusals_is_not_evaluated_and_others_are() {
+async fn denials_beyond_the_budget_are_counted_and_stop_neither_allowed_calls_nor_a_lock() {
     let edit = |config: &mut tollbook_control::config::Config| {
-        config.limits.refusals_burst = 3;
+        config.limits.refusals_burst = 1;
         config.limits.refusals_per_second = 1;
     };
     let gateway = Gateway::with(edit).await;
-    let grant = gateway.grant(r#"{"version":"1","tools":{"echo":{}}}"#).await;
-    let other = gateway.grant(ALLOW).await;
+    let trap = json!([{"tools": ["trap"], "lock": "grant", "for": "1h"}]);
+    let policy = json!({"version": "1", "tools": {"echo": {}}, "auto_lock": trap});
+    let grant = gateway.grant(&policy.to_string()).await;
     let denied = RawRequest::call(&grant, "get_secret", "{}");
-    let mut over = None;
-    for _ in 0..20 {
-        let response = gateway.ask(&denied).await;
-        if response.status != 200 {
-            over = Some(response);
-            break;
-        }
-        assert_eq!(response.seen(), "[POLICY DENIED] /default");
+    for _ in 0..6 {
+        assert_eq!(gateway.ask(&denied).await.seen(), "[POLICY DENIED] /default");
+        assert_eq!(gateway.ask(&echo(&grant)).await.seen(), "hi");
     }
-    let over = over.expect("a spent budget");
-    assert_eq!((over.status, over.header("retry-after")), (429, Some("1")));
-    let error = json!({ "code": -31004, "message": "too many rejected requests; not evaluated" });
-    assert_eq!(over.json(), json!({ "jsonrpc": "2.0", "id": 1, "error": error }));
-    assert_eq!(gateway.ask(&echo(&other)).await.seen(), "hi");
-    let over_budget = || {
-        let records = gateway.records("refused");
-        records.into_iter().find(|record| record["reason"] == "over_budget")
+    gateway.ask(&RawRequest::call(&grant, "trap", "{}")).await;
+    assert!(gateway.ask(&echo(&grant)).await.seen().starts_with("[LOCKED]"));
+    let counts = || {
+        let intents = gateway.records("intent");
+        let recorded = intents.iter().filter(|it| it["tool"] == "get_secret").count() as u64;
+        let counted = gateway.records("refused");
+        assert!(counted.iter().all(|it| it["tool"] == "get_secret" && it["rule"] == "/default"));
+        [recorded, counted.iter().map(|it| it["count"].as_u64().unwrap()).sum()]
     };
-    until("the counted refusals", || over_budget().is_some()).await;
-    assert_eq!(over_budget().unwrap()["grant"], grant.token.id_text());
-    assert_eq!(gateway.trial.sample.total(), 1);
+    until("every denial", || counts().iter().sum::<u64>() == 6).await;
+    assert!(counts()[1] > 0);
     gateway.stop().await;
 }
 

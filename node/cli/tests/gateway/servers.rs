@@ -290,7 +290,9 @@ async fn an_error_that_wants_an_url_opened_is_an_elicitation() {
         }
         let told = gateway.ask(&RawRequest::legacy(&allowed, None, call)).await.text();
         // A 403 rejects the gateway itself, so its body is never passed to the client.
-        assert_eq!(told.contains(link), !shown.contains("403"), "{shown}: {told}");
+        // Nor is an error with two codes, of which one could be the gateway's.
+        let is_replaced = shown.contains("403") || shown.contains("\"code\":1,");
+        assert_eq!(told.contains(link), !is_replaced, "{shown}: {told}");
     }
     gateway.stop().await;
 }

@@ -414,7 +414,8 @@ async fn a_result_that_asks_for_what_the_policy_does_not_allow_is_withheld() {
 
 /// `Refusal::Unsettled`.
 fn assert_unknown(body: &str) {
-    let wanted = json!({ "code": -31005, "message": UNKNOWN });
+    let data = json!({ "_meta": crate::answers::stated("allow", "may_have_run") });
+    let wanted = json!({ "code": -31005, "message": UNKNOWN, "data": data });
     let body: Value = serde_json::from_str(body.trim()).unwrap_or_else(|e| panic!("{e}: {body}"));
     assert_eq!(body, json!({ "jsonrpc": "2.0", "id": 1, "error": wanted }));
 }

@@ -75,7 +75,8 @@ async fn the_final_event_has_the_reply_limit_and_other_large_events_are_dropped(
     let told = last(&ask_legacy(&gateway, &grant).await);
     let said = "the server responded with more than 64 KiB (`limits.reply_bytes`); the call may \
                 have run; do not repeat it";
-    assert_eq!(told["error"], json!({ "code": -31007, "message": said }));
+    let data = json!({ "_meta": crate::answers::stated("allow", "may_have_run") });
+    assert_eq!(told["error"], json!({ "code": -31007, "message": said, "data": data }));
     let outcome = gateway.records("outcome").pop().unwrap();
     let found = [&outcome["status"], &outcome["cause"]];
     assert_eq!(found, ["rpc_error", "reply_too_large"]);

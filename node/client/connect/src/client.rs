@@ -47,6 +47,7 @@ pub struct AdminClient {
     /// `None` for routes that need no token.
     token: Option<Token>,
     team: Option<String>,
+    accepts_unlisted: bool,
     answer_bytes: usize,
     answer_within: Duration,
     runtime: Runtime,
@@ -132,6 +133,7 @@ impl AdminClient {
             known,
             token: None,
             team: None,
+            accepts_unlisted: false,
             answer_bytes: ANSWER_BYTES_MAX,
             answer_within: ANSWER_WITHIN,
             runtime: runtime.map_err(ClientError::Runtime)?,
@@ -151,6 +153,12 @@ impl AdminClient {
     #[must_use]
     pub fn with_token(self, token: Token) -> Self {
         Self { token: Some(token), ..self }
+    }
+
+    /// Lets a change have rules that name no known tool or argument.
+    #[must_use]
+    pub fn with_unlisted(self, accepts_unlisted: bool) -> Self {
+        Self { accepts_unlisted, ..self }
     }
 
     /// Acts for this team, unless a team is already set.
@@ -351,6 +359,9 @@ impl AdminClient {
             let mut bearer = bearer.map_err(|_| wrong(url))?;
             bearer.set_sensitive(true);
             request = request.header(AUTHORIZATION, bearer);
+        }
+        if self.accepts_unlisted {
+            request = request.header(tollbook_api::UNLISTED_HEADER, "true");
         }
         if let Some(team) = &self.team {
             // The node says what is wrong with a name that no header can have.

@@ -52,7 +52,14 @@ struct IncomingMessage {
 impl RequestRejection {
     /// `None` if the error came from the endpoint.
     pub fn bridge_cause(&self) -> Option<BridgeCause> {
-        BridgeCause::deserialize(&self.data).ok()
+        // A server can send the same `data`, but not this code.
+        let is_own = self.code == tollbook_mcp::reply::UPSTREAM;
+        is_own.then(|| BridgeCause::deserialize(&self.data).ok())?
+    }
+
+    /// `None` unless the gateway has made this error.
+    pub fn fate(&self) -> Option<tollbook_mcp::CallFate> {
+        tollbook_mcp::CallFate::stated_in(&self.data)
     }
 
     fn interrupted(why: &str) -> Self {

@@ -1,6 +1,7 @@
 //! Responses to MCP clients: the upstream server's response, or an error that explains its absence.
 
 pub(crate) mod denial;
+mod fate;
 pub(crate) mod hook;
 pub(crate) mod position;
 pub(crate) mod receipt;

@@ -1,6 +1,6 @@
 //! Node readiness: whether this node accepts calls, and if not, why.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -60,6 +60,8 @@ pub struct Health {
     /// The leader's last reported applied index. 0 if this node leads, or has no report.
     leader_applied: AtomicU64,
     list_failures: Mutex<BTreeMap<ServerId, ListProblem>>,
+    /// The accepted tools that each server's last whole list did not have.
+    withdrawn_tools: Mutex<BTreeMap<ServerId, BTreeSet<String>>>,
 }
 
 /// What was wrong when a server was last asked for its tools.
@@ -83,6 +85,7 @@ impl Health {
             stopping: CancellationToken::new(),
             cut: CancellationToken::new(),
             list_failures: Mutex::default(),
+            withdrawn_tools: Mutex::default(),
             disk_low: AtomicBool::new(false),
             quorum_disk_low: AtomicBool::new(false),
             starting: AtomicBool::new(false),
@@ -102,6 +105,21 @@ impl Health {
     /// The same, but only if no list arrived at all.
     pub fn missing_list(&self, server: &Server) -> Option<String> {
         self.list_problem(server).filter(|problem| !problem.has_list).map(|problem| problem.why)
+    }
+
+    /// As far as this node has asked the server.
+    pub fn withdrawn_tools(&self, server: ServerId) -> BTreeSet<String> {
+        self.withdrawn_tools.lock().get(&server).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn note_whole_list(&self, server: ServerId, listed: &BTreeSet<&str>) {
+        self.replica.read(|state| {
+            let names = state.tools_of(server).map(|tool| &tool.name);
+            let missing = names.filter(|name| !listed.contains(name.as_str())).cloned().collect();
+            let mut withdrawn = self.withdrawn_tools.lock();
+            withdrawn.insert(server, missing);
+            withdrawn.retain(|server, names| !names.is_empty() && state.server(server).is_some());
+        });
     }
 
     fn list_problem(&self, server: &Server) -> Option<ListProblem> {

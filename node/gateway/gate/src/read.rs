@@ -89,7 +89,6 @@ pub(crate) async fn read(
     inbound: &mut Inbound,
 ) -> Result<Received, RejectedMessage> {
     gateway.health.check_open()?;
-    gateway.ledger.check_budget(grant.id)?;
     if inbound.method != Method::POST {
         return without_body(gateway, grant, inbound).map(Received::Call);
     }
@@ -238,7 +237,6 @@ pub(crate) async fn rewritten(
     facts: RequestFacts<'_>,
     (body, session): (impl Into<RewrittenBody>, Option<Session>),
 ) -> Result<Call, Refusal> {
-    gateway.ledger.check_budget(grant.id)?;
     let message = match body.into() {
         RewrittenBody::Text(text) => parse(gateway, text.into_bytes(), facts.era),
         RewrittenBody::Renamed(message) => Ok(message),

@@ -61,7 +61,10 @@ pub(crate) async fn handle(
         }
         Ok(Received::Call(call)) => respond(gateway, &grant, call, &mut answer).await,
         Ok(Received::Batch(calls)) => batch::respond(gateway, &grant, calls, &mut answer).await,
-        Err(unread) => Box::pin(unread.reply(gateway, &grant, &mut inbound)).await,
+        Err(unread) => {
+            answer.pause = gateway.ledger.pause_for(&grant, &unread.refusal);
+            Box::pin(unread.reply(gateway, &grant, &mut inbound)).await
+        }
     };
     // The timeout frees the slot of a stalled client. The call's outcome is already recorded.
     drop(timeout(gateway.deadlines().body, answer.finish(reply)).await);
@@ -272,6 +275,7 @@ fn conclude(
         trace.end(gateway, answer.upstream, reply.as_ref().err());
     }
     reply.unwrap_or_else(|refusal| {
+        answer.pause = gateway.ledger.pause_for(grant, &refusal);
         gateway.note_refusal(grant, &refusal);
         if answer.upstream.is_none() {
             outage_check::note_rejected(gateway, grant, &refusal);

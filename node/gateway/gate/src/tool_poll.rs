@@ -185,6 +185,11 @@ pub(crate) async fn fetch(
     if compared.needs_survey && caller.is_some() {
         confirm(gateway, server).await;
     }
+    if is_own && extent.is_last {
+        gateway
+            .health
+            .note_whole_list(server, &compared.tools.iter().map(|it| &*it.name).collect());
+    }
     (surveyed.tools, surveyed.is_whole) = (compared.tools, extent.is_last);
     Ok(surveyed)
 }

@@ -11,7 +11,7 @@ use crate::inspect::RawFields;
 use crate::list::splice;
 use crate::message::Message;
 use crate::parse::Parser;
-pub use crate::reply::quoted;
+pub use crate::quote::quoted;
 
 /// The raw text of the value at a path of keys. `None` if it is absent, or if an object along the
 /// path has a duplicate key or one that could be mistaken for the wanted key.

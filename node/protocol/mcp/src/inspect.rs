@@ -23,7 +23,7 @@ use crate::fold::{ENVELOPE, RESULT, mistaken_for};
 use crate::id::Id;
 use crate::limits::{INPUT_REQUESTS_MAX, REPLY_MEMBERS_MAX};
 use crate::methods::ELICIT;
-use crate::reply::quoted;
+use crate::quote::quoted;
 
 /// The classification of a message from an upstream server.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -24,6 +24,7 @@ pub mod versions;
 
 mod capabilities;
 mod cursors;
+mod decision;
 mod fold;
 mod id;
 mod malformed;
@@ -32,11 +33,13 @@ mod meta;
 mod params;
 mod parse;
 mod peek_id;
+mod quote;
 mod server_info;
 mod wrap;
 
 pub use crate::capabilities::ClientCapabilities;
 pub use crate::cursors::FollowedCursors;
+pub use crate::decision::{CallFate, without_imitation};
 pub use crate::headers::{HeaderFault, Headers, Wire, check_method};
 pub use crate::id::Id;
 pub use crate::limits::MessageLimits;

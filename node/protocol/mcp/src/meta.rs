@@ -3,7 +3,7 @@
 use crate::capabilities::can_pass;
 use crate::fold::{ENVELOPE, RESULT};
 use crate::inspect::RawFields;
-use crate::reply::quoted;
+use crate::quote::quoted;
 
 /// Sets `key` in the result's `_meta` to the JSON text `value`, replacing the server's value. A
 /// malformed or ambiguous `_meta` is replaced entirely. All other values keep their exact bytes.

@@ -5,17 +5,17 @@
 
 use std::borrow::Cow;
 
+use crate::decision::CallFate;
 use crate::headers::{HeaderFault, INVALID_PARAMS, MODERN_VERSIONS};
 use crate::id::Id;
 use crate::malformed::RejectedBody;
+use crate::quote::quoted;
 use crate::versions::Era;
 
 /// The method is denied by policy.
 pub const METHOD_DENIED: i32 = -31_001;
 /// The gateway cannot evaluate or record calls at the moment.
 pub const UNAVAILABLE: i32 = -31_003;
-/// The grant has exceeded its limit on rejected requests.
-pub const TOO_MANY_REFUSALS: i32 = -31_004;
 /// The call may have run, but its outcome is not in the audit log.
 pub const OUTCOME_UNKNOWN: i32 = -31_005;
 /// The upstream server's response is missing or malformed.
@@ -38,6 +38,13 @@ pub struct JsonReply {
     pub body: Vec<u8>,
 }
 
+impl JsonReply {
+    #[must_use]
+    pub fn stating(self, fate: CallFate) -> Self {
+        Self { body: fate.added_to(&self.body).unwrap_or(self.body), ..self }
+    }
+}
+
 /// A denied `tools/call`: a tool result, so that the agent can reason about it. `reason` is the
 /// rule's `on_deny`, or its pointer where it has none.
 pub fn denied_call(era: Era, id: &Id, reason: &str) -> JsonReply {
@@ -47,10 +54,11 @@ pub fn denied_call(era: Era, id: &Id, reason: &str) -> JsonReply {
 /// Replaces a response that a rule blocks. `tool_era` is set only for a `tools/call`.
 pub fn withheld(tool_era: Option<Era>, id: Option<&Id>, reason: &str) -> JsonReply {
     let text = format!("[RESULT WITHHELD] {reason} The call ran; do not repeat it.");
-    match tool_era.zip(id) {
+    let reply = match tool_era.zip(id) {
         Some((era, id)) => tool_error(era, id, &text),
         None => error(200, id, UNANSWERED, &text, None),
-    }
+    };
+    reply.stating(CallFate::Ran)
 }
 
 /// A tool result that says what went wrong.
@@ -117,13 +125,6 @@ pub fn unavailable(id: Option<&Id>, why: &str, retry_after_s: u32) -> JsonReply 
     JsonReply { retry_after_s: Some(retry_after_s), ..reply }
 }
 
-/// The grant has exceeded its limit on rejected requests; this request was not evaluated.
-pub fn too_many_refusals(id: Option<&Id>, retry_after_s: u32) -> JsonReply {
-    let text = "too many rejected requests; not evaluated";
-    let reply = error(429, id, TOO_MANY_REFUSALS, text, None);
-    JsonReply { retry_after_s: Some(retry_after_s), ..reply }
-}
-
 /// The call may have run, but its outcome is not in the audit log.
 pub fn outcome_unknown(id: &Id) -> JsonReply {
     error(200, Some(id), OUTCOME_UNKNOWN, OUTCOME_UNKNOWN_TEXT, None)
@@ -179,27 +180,6 @@ pub fn error(
         quoted(message),
     );
     JsonReply { status, retry_after_s: None, body: body.into_bytes() }
-}
-
-/// Encodes a JSON string. Also escapes U+2028, U+2029 and anything else that could end an SSE line.
-pub fn quoted(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{2028}' => out.push_str("\\u2028"),
-            '\u{2029}' => out.push_str("\\u2029"),
-            c if c.is_control() => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
 }
 
 /// A result with the given fields. In the modern era it also has a `resultType`, and `ttl_ms` says

@@ -3,7 +3,7 @@
 use crate::edit::{JsonEdits, elements};
 use crate::fold::ENVELOPE;
 use crate::inspect::RawFields;
-use crate::reply::quoted;
+use crate::quote::quoted;
 
 /// The fields of a result or a task that are wrapped, or that hold such fields.
 const WRAPPED: [&str; 8] = [

@@ -214,6 +214,15 @@ pub struct List {
     pub shown_hash: [u8; 32],
 }
 
+/// How often one rule denied a grant's calls of one tool in a second, without an intent for each.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountedDenials {
+    pub grant: GrantId,
+    pub tool: String,
+    pub rule: String,
+    pub count: u64,
+}
+
 /// Counts of the requests that were rejected in one second.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RejectionCounts {

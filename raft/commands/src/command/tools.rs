@@ -373,7 +373,8 @@ pub struct AdmissionControls {
     /// The call as approvers would see it; `None` if the proposer expects that no rule requires
     /// approval.
     pub exact: Option<ExactCall>,
-    /// The message for a denial by tool pinning or schema validation.
+    /// Replaces the message of a denial: by tool pinning, by schema validation, or by a rule that
+    /// cannot evaluate an argument.
     pub message: Option<String>,
 }
 

@@ -18,7 +18,7 @@ use crate::users::names::may_be_same_user;
 use crate::{State, limits};
 
 /// A placeholder: no command of a change set uses its proposer.
-const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
+pub(crate) const NO_PROPOSER: BatchProposer = BatchProposer { node: 0, boot: 0 };
 
 /// Whether a change of the set applies to the holder of this name.
 pub(crate) fn names_user(set: &ChangeSet, user: &str, version: u16) -> bool {

@@ -2,11 +2,13 @@
 //! a request come from this, so neither can leave out a side effect.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 use super::objects::{self, NamedObject};
 use crate::State;
 use crate::audit::entry::{Entry, EntryMeta};
 use crate::command::Command;
+use crate::effects::CommandResult;
 
 /// A copy of the state on which commands are tried one after the other.
 #[derive(Debug)]
@@ -21,6 +23,7 @@ pub struct ChangeTrial<'a> {
 pub struct TrialStep {
     pub before: State,
     pub changed: BTreeSet<NamedObject>,
+    pub failures: Vec<CommandResult>,
 }
 
 impl<'a> ChangeTrial<'a> {
@@ -41,10 +44,11 @@ impl<'a> ChangeTrial<'a> {
         let before = self.state.clone();
         let meta = EntryMeta { term: 0, log_index: 0, node: 0, stamp: None };
         let mut entry = Entry::new(meta, before.now());
+        let mut failures = Vec::new();
         for command in commands {
-            drop(self.state.apply_step(&mut entry, self.team, command.clone()));
+            failures.extend(self.state.apply_step(&mut entry, self.team, command.clone()).err());
         }
         let changed = objects::changed(&before, &self.state, &entry.dirty);
-        TrialStep { before, changed }
+        TrialStep { before, changed, failures }
     }
 }

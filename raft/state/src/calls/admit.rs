@@ -4,6 +4,7 @@
 //! system limits.
 
 mod controls;
+mod counted;
 mod facts;
 mod rulings;
 
@@ -238,7 +239,8 @@ impl State {
             if self.grants.contains_key(grant) {
                 let gs = self.next_gs(entry, grant);
                 let grant = &text::grant(grant);
-                let record = audit::record::RefusedRecord { gs, grant, reason, count: *count };
+                let record =
+                    audit::record::RefusedRecord { gs, grant, reason, count: *count, denied: None };
                 self.write(entry, None, &Record::Refused(record));
             } else {
                 self.deny_auth_record(entry, SOURCE_UNKNOWN, reason, None, *count);

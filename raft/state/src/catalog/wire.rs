@@ -72,6 +72,7 @@ impl<'a> StateChange<'a> {
             | Command::List(_)
             | Command::Refused(_)
             | Command::RefusedWorkloads(_)
+            | Command::DenialsCounted(_)
             | Command::HandlesPut { .. }
             | Command::DayKeyPut { .. }
             | Command::SealedKeysPut { .. }

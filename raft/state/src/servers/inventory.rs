@@ -118,6 +118,14 @@ impl State {
         tool.offered.iter().chain(variants.flat_map(|all| &all.waiting))
     }
 
+    /// A tool's definitions, without the former ones that no caller receives any more.
+    pub fn listed_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
+        let variants = self.variants(tool.server, &tool.name).into_iter();
+        let used = variants
+            .flat_map(|all| all.accepted.iter().chain(&all.waiting).filter(|one| all.is_used(one)));
+        tool.accepted.iter().chain(&tool.offered).chain(used)
+    }
+
     /// All stored definitions of a tool, the accepted ones first.
     pub fn definitions_of<'s>(&'s self, tool: &'s Tool) -> impl Iterator<Item = &'s Definition> {
         self.accepted_of(tool).chain(self.waiting_of(tool))

@@ -359,7 +359,13 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::teams::commands())
         .chain(crate::marks::commands())
         .chain(crate::approvals::commands())
+        .chain([("denials_counted", Command::DenialsCounted(vec![counted_denials()]))])
         .chain([("refused_workloads", Command::RefusedWorkloads(vec![refused_workload()]))])
+}
+
+fn counted_denials() -> tollbook_state::command::CountedDenials {
+    let [tool, rule] = ["pay", "/default"].map(String::from);
+    tollbook_state::command::CountedDenials { grant: GRANT, tool, rule, count: 7 }
 }
 
 fn refused_workload() -> tollbook_state::command::RefusedWorkload {
@@ -450,6 +456,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::LogKeyRotate(_)
             | Command::AdminTokenRotate(_)
             | Command::RefusedWorkloads(_)
+            | Command::DenialsCounted(_)
             | Command::SealedKeysPut { .. }
             | Command::KeyChange { .. } => {}
         }

@@ -38,7 +38,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
     Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove
-    Recovery.LossFound Recovery.MarksLost Recovery.CaRotation";
+    DenialsCounted Recovery.LossFound Recovery.MarksLost Recovery.CaRotation";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore

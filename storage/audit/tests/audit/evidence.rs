@@ -105,6 +105,7 @@ fn everything() -> AuditLog {
     audit_log.outcome(&call_id(1), "ok", true);
     audit_log.gs += 1;
     let refused = RefusedRecord {
+        denied: None,
         gs: audit_log.gs,
         grant: "Gr4nt0000001",
         reason: "record_budget",

@@ -152,7 +152,7 @@ const KEY: KeyRecord<'_> = KeyRecord {
 };
 
 pub(crate) const REFUSED: RefusedRecord<'_> =
-    RefusedRecord { gs: 10, grant: "Gr4nt0000001", reason: "malformed", count: 51 };
+    RefusedRecord { gs: 10, grant: "Gr4nt0000001", reason: "malformed", count: 51, denied: None };
 
 const SEAL: SealRecord<'_> = SealRecord {
     chain: "ab",

@@ -221,10 +221,7 @@ impl PartRelay {
         if let Some(message) = edit::field(text, &["error", "message"]) {
             let code = edit::field(text, &["error", "code"]).and_then(|it| it.parse().ok());
             if let Some((_, server)) = &self.sessions
-                && !matches!(
-                    code,
-                    Some(reply::METHOD_DENIED | reply::UNAVAILABLE | reply::TOO_MANY_REFUSALS)
-                )
+                && !matches!(code, Some(reply::METHOD_DENIED | reply::UNAVAILABLE))
             {
                 server.is_in_doubt.store(true, Ordering::Relaxed);
             }

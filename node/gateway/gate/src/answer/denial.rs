@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use tollbook_state::command::{Cause, NotCaptured};
+use tollbook_state::command::{CallId, Cause, NotCaptured};
 use tollbook_state::{Denial, DenialHint, DeniedBy, Micros};
 
 const DAY_US: u64 = 86_400_000_000;
@@ -22,6 +22,9 @@ const OTHER_CALLS_FIRST: &str = "First make your other calls that do not depend 
 pub(crate) const DUPLICATE: &str = "duplicate";
 /// Replaces the reason `ask` for a held call that can no longer be approved.
 pub(crate) const VOID: &str = "void";
+
+/// Replaces the ID of a call whose denial is only counted, and has no record to look up.
+pub(crate) const COUNTED: CallId = CallId([0; 16]);
 
 /// The first text of a denial: the rule's message or name, and the state of any approval.
 pub(crate) fn told(denial: &Denial) -> String {
@@ -144,6 +147,9 @@ pub(crate) fn advice(
     } else {
         "The call did not run."
     };
+    if denial.call == COUNTED {
+        return format!("{ran} {advice}");
+    }
     format!("{ran} {advice} Call ID: {}", Uuid::from_bytes(denial.call.0))
 }
 

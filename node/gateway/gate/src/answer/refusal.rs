@@ -24,7 +24,7 @@ const NOT_RUN: &str = "not run: another call in the batch was denied";
 const RETRY_AFTER_S: u32 = 1;
 /// Statuses that legacy-era clients are not sent. Some official clients end their whole session on
 /// any status but 2xx, without reading the error. 401 and 404 do mean that it has ended, and stay.
-const TOLD_IN_THE_MESSAGE: [u16; 5] = [400, 413, 429, 502, 503];
+const TOLD_IN_THE_MESSAGE: [u16; 4] = [400, 413, 502, 503];
 
 /// Plain-text bodies for requests that are rejected before parsing. They address the operator of a
 /// proxy in between, who cannot otherwise tell that the gateway rejected the request.
@@ -64,7 +64,7 @@ pub(crate) enum Refusal {
     /// The wall clock jumped relative to the monotonic clock.
     ClockJumped,
     /// The policy, or a limit, denies this `tools/call`.
-    Denied { message: String, advice: String, position: Option<Box<Position>> },
+    Denied { message: String, advice: String, position: Option<Box<Position>>, is_pending: bool },
     /// Free disk space is below the reserve.
     DiskFull,
     /// This node is stopping.
@@ -113,8 +113,6 @@ pub(crate) enum Refusal {
     NotRun,
     /// `Origin` is not an allowed origin.
     OriginForbidden,
-    /// The grant has used up its budget of rejected requests.
-    OverBudget,
     /// The intent was not committed, or could not be sent, within the admit deadline.
     PastAdmit,
     /// No such path.
@@ -182,7 +180,10 @@ impl Refusal {
 
     /// The response that the client receives.
     pub(crate) fn reply(&self, asker: &RequesterInfo) -> Reply {
-        let reply = self.shown(asker);
+        let mut reply = self.shown(asker);
+        if let Some(stated) = self.fate().and_then(|fate| fate.added_to(&reply.body)) {
+            reply = reply.body(stated);
+        }
         let is_told = TOLD_IN_THE_MESSAGE.contains(&reply.status.as_u16());
         match asker.era {
             Era::Legacy if is_told && !self.is_of_no_revision() => {}
@@ -230,7 +231,7 @@ impl Refusal {
             Self::ClockJumped => {
                 later("this node's clock jumped, and the node is waiting for it to stabilize")
             }
-            Self::Denied { message, advice, position } => match id {
+            Self::Denied { message, advice, position, .. } => match id {
                 Some(id) => denied(asker.era, id, [message, advice], position.as_deref()),
                 None => plain(StatusCode::FORBIDDEN),
             },
@@ -298,7 +299,6 @@ impl Refusal {
             }
             Self::NotRun => reply::error(200, id, reply::METHOD_DENIED, NOT_RUN, None).into(),
             Self::OriginForbidden => Reply::text(StatusCode::FORBIDDEN, ORIGIN_FORBIDDEN),
-            Self::OverBudget => reply::too_many_refusals(id, RETRY_AFTER_S).into(),
             Self::PastAdmit => later("timed out before the call could be admitted"),
             Self::PathUnknown | Self::ServerUnknown => {
                 Reply::text(StatusCode::NOT_FOUND, PATH_UNKNOWN)
@@ -389,7 +389,6 @@ impl Refusal {
             Self::NotHanded => "not_handed",
             Self::NotRun => "not_run",
             Self::OriginForbidden => "origin_forbidden",
-            Self::OverBudget => "over_budget",
             Self::PastAdmit => "past_admit",
             Self::PathUnknown => "path_unknown",
             Self::ResponseUnasked => "response_unasked",

@@ -38,9 +38,6 @@ use crate::inspect::{InspectionScope, Inspector};
 use crate::known::ValueKeys;
 use crate::limits::{CostlyWork, estimate};
 
-/// The cache size: all policies that can be active, their shadows, and as many former ones.
-const COMPILED_MAX: usize = 3 * tollbook_state::limits::POLICIES;
-
 const _: () = assert!(StackLayer::ROW_BITS == ROW_BITS);
 
 /// The digest and the text of a policy that this node has not compiled yet.
@@ -67,7 +64,7 @@ pub(crate) struct BatchDecision {
     policy: Option<PolicyStack>,
 }
 
-/// Every policy that this node has compiled, by digest.
+/// The compiled policies, by digest. Each compilation drops those that the state no longer names.
 #[derive(Debug)]
 pub(crate) struct Policies {
     /// Prepares calls that require approval.
@@ -479,10 +476,11 @@ impl Policies {
         let checked = tokio::task::spawn_blocking(move || tollbook_policy::load(&text)).await;
         let policy = Arc::new(checked.ok()?.ok().filter(|it| it.digest() == digest.0)?);
         self.any_learns.fetch_or(!policy.learned_kinds().is_empty(), Ordering::Release);
+        let state = self.replica.copy();
+        let of_shadows = state.shadows().map(|shadow| shadow.digest);
+        let named = BTreeSet::from_iter(state.policies().map(|it| it.digest).chain(of_shadows));
         let mut compiled = self.compiled.lock();
-        if compiled.len() >= COMPILED_MAX {
-            compiled.clear();
-        }
+        compiled.retain(|digest, _| named.contains(digest) || state.task_policy(digest).is_some());
         compiled.insert(digest, Arc::clone(&policy));
         Some(policy)
     }

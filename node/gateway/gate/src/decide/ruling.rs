@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 use tollbook_policy::StackLayer;
 use tollbook_policy::json::Value;
 use tollbook_policy::{
-    self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit,
-    PolicyStack, ValueTest, Verdict,
+    self as policy, ApproverKind, ApproverList, CallInputs, ConditionEdition, Deferred,
+    LockTrigger, Permit, PolicyStack, ValueTest, Verdict,
 };
 use tollbook_state::ApprovalRequest;
 use tollbook_state::command::{
@@ -79,6 +79,21 @@ fn approvers_of(policy: &PolicyStack, rule: &Deferred) -> Option<(u32, NamedAppr
     Some((rule.rule, NamedApprovers { users, groups, count: ask.approver_count, notify }))
 }
 
+/// The row of the rule that denies the call, or that will because it cannot evaluate an argument.
+fn doubted_rule(verdict: &Verdict, layer: StackLayer, inputs: &CallInputs) -> Option<u32> {
+    // Older nodes would record another message.
+    if inputs.edition < ConditionEdition::Fourth {
+        return None;
+    }
+    match verdict {
+        Verdict::Allow(permit) => {
+            permit.deferred().iter().find(|rule| rule.indeterminate).map(|rule| rule.rule)
+        }
+        Verdict::Deny(policy::Cause::Rule { rule, .. }) => Some(layer.row(*rule)),
+        Verdict::Deny(_) => None,
+    }
+}
+
 /// The request for this very call on which approvers have decided.
 fn decided_request(
     (state, now): (&State, Micros),
@@ -97,8 +112,8 @@ fn decided_request(
 /// What only the agent is told of a denial, because it can have data from the call.
 #[derive(Debug, Default)]
 pub struct UnrecordedTexts {
-    /// Replaces the recorded message.
-    pub message: Option<String>,
+    /// Replaces the recorded message, if the rule in this row denies the call.
+    pub message: Option<(u32, String)>,
     /// Names the arguments to drop or add.
     pub(crate) hint: Option<String>,
     /// The offending part of a statement or command, for each rule that may deny the call.
@@ -115,6 +130,7 @@ impl CallDecision {
     ) -> Self {
         let (verdict, layer) = policy.decide_with(tool, arguments, pinned.pin(), inputs);
         let objections = policy.objections((&verdict, layer), tool, arguments, inputs);
+        let doubted = doubted_rule(&verdict, layer, inputs);
         let mut ruled = match verdict {
             Verdict::Allow(permit) => {
                 let mut ruled = Self::allow(&permit);
@@ -129,10 +145,11 @@ impl CallDecision {
                 ruled.unrecorded.get_or_insert_default().hint =
                     policy.argument_hint(cause, tool, arguments);
                 let message = || policy.explain_call(cause, tool, arguments, pin).message;
-                if let policy::Cause::Schema { misfit: Some(misfit), .. } = cause {
+                if let policy::Cause::Schema { misfit: Some(misfit), rule } = cause {
                     let recorded = misfit.recorded_message(pin.schema(), arguments);
                     ruled.controls().message = Some(recorded);
-                    ruled.unrecorded.get_or_insert_default().message = message();
+                    ruled.unrecorded.get_or_insert_default().message =
+                        message().map(|text| (layer.row(rule), text));
                 } else if matches!(cause, policy::Cause::Pin { .. } | policy::Cause::Schema { .. })
                 {
                     ruled.controls().message = message();
@@ -143,8 +160,24 @@ impl CallDecision {
         if !objections.is_empty() {
             ruled.unrecorded.get_or_insert_default().objections = objections;
         }
+        if let Some(row) = doubted
+            && let Some(reason) = policy.denial_reason(row, tool, arguments, inputs)
+        {
+            ruled.give_reason(policy, row, reason);
+        }
         ruled.definition = pinned.hash;
         ruled
+    }
+
+    /// The record gets the reason in place of the rule's message. The agent gets both.
+    fn give_reason(&mut self, policy: &PolicyStack, row: u32, reason: String) {
+        self.controls().message = Some(reason.clone());
+        let texts = self.unrecorded.get_or_insert_default();
+        let on_deny = policy.rule(row).and_then(|rule| rule.message.clone());
+        texts.message = Some((row, on_deny.unwrap_or_default()));
+        if texts.hint.is_none() {
+            texts.objections.push((row, reason));
+        }
     }
 
     pub(crate) fn allow(permit: &Permit) -> Self {

@@ -21,7 +21,7 @@ pub(super) use self::decode::negotiated;
 use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
-use tollbook_mcp::{Era, Id, reply};
+use tollbook_mcp::{CallFate, Era, Id, reply, without_imitation};
 use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_state::State;
 use tollbook_state::command::{RELEASE_1_1, Status};
@@ -198,7 +198,9 @@ impl<'a> Exchange<'a> {
         if let Some(denied) = self.denied(&answer.asks) {
             // On a stream other than the call's own, only the response has the ID.
             let id = answer.id.as_ref().or(self.asker.id.as_ref());
-            return Ending::Withheld { reply: reply::answer_denied(id, denied).into() };
+            return Ending::Withheld {
+                reply: reply::answer_denied(id, denied).stating(CallFate::MayHaveRun).into(),
+            };
         }
         Ending::Final { answer, raw: raw.into(), evidence }
     }
@@ -385,6 +387,7 @@ impl<'a> Exchange<'a> {
             Err(_broken) if !status.is_success() => Bytes::new(),
             Err(broken) => return Err(self.fault(self.trouble_of(&broken))),
         };
+        let body = without_imitation(&body).map_or(body, Bytes::from);
         let body = self.described(&body).map_or(body, Bytes::from);
         Ok(ReceivedResponse::Whole { head, body })
     }

@@ -8,7 +8,7 @@ use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{
     Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments,
 };
-use tollbook_mcp::{Id, without_blocked_extensions};
+use tollbook_mcp::{Id, without_blocked_extensions, without_imitation};
 use tollbook_policy::Delivery;
 use tollbook_state::State;
 use tollbook_state::command::{EARLY_COUNTS, FilteringExtent};
@@ -134,6 +134,11 @@ impl Exchange<'_> {
     /// Redacts the events and drops the blocked ones. Their labelled text has been counted when
     /// this returns. `is_delivered` is true if the client gets more than the final response.
     pub(super) async fn inspected(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
+        let honest = |event: Event| match event.data.as_deref().and_then(without_imitation) {
+            Some(message) => holding(event, message),
+            None => event,
+        };
+        let events = Vec::from_iter(events.into_iter().map(honest));
         if !self.sent.is_handshake
             && self.inspector.is_none()
             && self.policy().is_none_or(|policy| !policy.controls_tools())

@@ -11,6 +11,7 @@ mod outcomes;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use smol_str::SmolStr;
 use tokio_util::task::TaskTracker;
@@ -41,7 +42,7 @@ use crate::grants::Grant;
 use crate::inspect::Inspector;
 use crate::limits::{Limits, SharedDeadlines};
 use crate::outages::{Outages, ServerOutage};
-use crate::record::refusals::Refusals;
+use crate::record::refusals::{OVER_BUDGET_PAUSE, Refusals};
 use crate::record::uncaptured::UncapturedPayloads;
 use crate::sender::SenderFault;
 use crate::signing::RequestSigner;
@@ -311,6 +312,9 @@ impl Ledger {
         let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
         let (command, missing) =
             intents::command(known, grant, (calls, &committers, kept), decided);
+        if let Some(elements) = self.counted_denials(grant, calls, &command) {
+            return Err(self.denied(grant, calls, elements, messages));
+        }
         let mut commit = self.replica.commit_owned(command);
         let Ok(result) = self.clock.within(admit_by, &mut commit).await else {
             // The intent may still commit. Nothing was sent, so its quota is then refunded.
@@ -470,9 +474,11 @@ impl Ledger {
         }
     }
 
-    /// Fails if the grant has used up its budget of rejected requests, and counts that failure.
-    pub(crate) fn check_budget(&self, grant: GrantId) -> Result<(), Refusal> {
-        self.refusals.check(grant, self.clock.moment())
+    /// How long to hold back this rejection, if the grant has used up its budget for them.
+    pub(crate) fn pause_for(&self, grant: &Grant, refusal: &Refusal) -> Option<Duration> {
+        let is_delayed =
+            refusal.is_charged() && self.refusals.is_over_budget(grant.id, self.clock.moment());
+        is_delayed.then_some(OVER_BUDGET_PAUSE)
     }
 
     /// Denies a locked call without a record of its own if its agent is looping, and counts it.
@@ -515,8 +521,12 @@ impl Ledger {
     /// logged.
     pub(crate) async fn flush_refusals(&self) {
         let workloads = Some(self.refusals.take_workloads()).filter(|all| !all.is_empty());
-        let commands =
-            [self.refusals.take().map(Command::Refused), workloads.map(Command::RefusedWorkloads)];
+        let denials = Some(self.refusals.take_denials()).filter(|all| !all.is_empty());
+        let commands = [
+            self.refusals.take().map(Command::Refused),
+            workloads.map(Command::RefusedWorkloads),
+            denials.map(Command::DenialsCounted),
+        ];
         for command in commands.into_iter().flatten() {
             if let Err(error) = self.replica.commit(&command).await {
                 tracing::warn!(%error, "the counts of rejected requests were not committed");

@@ -1,7 +1,7 @@
 //! Aggregates rejected requests, so that a looping agent or an attacker cannot fill the disk.
 //!
-//! Each grant has a budget of rejections. Above it, the grant's calls are rejected without
-//! evaluation and only counted. Rejections without their own audit record are counted per second
+//! Each grant has a budget of rejections. Above it, its calls are still evaluated, but a denial is
+//! delayed and only counted. Rejections without their own audit record are counted per second
 //! and committed as one command.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_state::command::{GrantId, RefusedWorkload, RejectionCounts};
+use tollbook_policy::limits::NAME_BYTES;
+use tollbook_state::command::{CountedDenials, GrantId, RefusedWorkload, RejectionCounts};
 
 use crate::answer::refusal::{Refusal, Unauthenticated};
 use crate::limits::Limits;
@@ -22,6 +23,11 @@ const BUDGETS_MAX: usize = 65_536;
 const GRANTS_MAX: usize = 2_048;
 /// The most callers with a rejected JWT that are named within a second.
 const WORKLOADS_MAX: usize = 16;
+/// The most pairs of a tool and a rule that are named for one grant within a second. An agent can
+/// make up any number of tool names.
+const DENIED_TOOLS_MAX: usize = 16;
+/// How long a rejection beyond the budget is held back, which slows a loop down.
+pub(crate) const OVER_BUDGET_PAUSE: Duration = Duration::from_millis(250);
 
 /// The budgets and counts of rejected requests.
 #[derive(Debug)]
@@ -37,6 +43,10 @@ struct RefusalCounts {
     budgets: BTreeMap<(GrantId, BudgetKind), Budget>,
     grants: BTreeMap<(GrantId, &'static str), u64>,
     strangers: BTreeMap<(String, &'static str, Option<GrantId>), u64>,
+    /// By tool and rule.
+    denials: BTreeMap<GrantId, BTreeMap<(String, String), u64>>,
+    /// The entries of all those maps.
+    denial_rows: usize,
     /// By source, reason, issuer and subject.
     workloads: BTreeMap<(String, &'static str, (String, String)), u64>,
 }
@@ -65,24 +75,19 @@ impl Refusals {
         }
     }
 
-    /// Fails if the grant's budget is used up, and counts that failure.
-    pub(crate) fn check(&self, grant: GrantId, now: Moment) -> Result<(), Refusal> {
-        let mut counted = self.counted.lock();
-        let Some(budget) = counted.budgets.get(&(grant, BudgetKind::Rejected)).copied() else {
-            return Ok(());
-        };
-        if self.filled(budget, now) >= 1_000 {
-            return Ok(());
-        }
-        count(&mut counted.grants, (grant, Refusal::OverBudget.label()), GRANTS_MAX);
-        Err(Refusal::OverBudget)
+    /// Whether the grant's requests were rejected faster than each can be recorded.
+    pub(crate) fn is_over_budget(&self, grant: GrantId, now: Moment) -> bool {
+        self.is_empty((grant, BudgetKind::Rejected), now)
     }
 
-    /// Whether locks have denied the grant's calls faster than each can be recorded.
+    /// The same for denials by locks.
     pub(crate) fn is_over_lock_budget(&self, grant: GrantId, now: Moment) -> bool {
+        self.is_empty((grant, BudgetKind::Locked), now)
+    }
+
+    fn is_empty(&self, key: (GrantId, BudgetKind), now: Moment) -> bool {
         let counted = self.counted.lock();
-        let budget = counted.budgets.get(&(grant, BudgetKind::Locked));
-        budget.is_some_and(|budget| self.filled(*budget, now) < 1_000)
+        counted.budgets.get(&key).is_some_and(|budget| self.filled(*budget, now) < 1_000)
     }
 
     /// Charges a rejected request to the grant's budget. A malformed message is also counted,
@@ -105,13 +110,47 @@ impl Refusals {
         }
         let full = Budget { milli: u64::from(self.burst).saturating_mul(1_000), since: now };
         let budget = counted.budgets.get(&key).copied().unwrap_or(full);
-        let milli = self.filled(budget, now).saturating_sub(1_000);
-        counted.budgets.insert(key, Budget { milli, since: now });
+        // An empty budget goes on filling, so that some rejections of a flood are recorded in full.
+        if let Some(milli) = self.filled(budget, now).checked_sub(1_000) {
+            counted.budgets.insert(key, Budget { milli, since: now });
+        }
     }
 
     /// Counts a request that failed inside the gateway. It costs no budget.
     pub(crate) fn note_failure(&self, grant: GrantId, reason: &'static str) {
         count(&mut self.counted.lock().grants, (grant, reason), GRANTS_MAX);
+    }
+
+    /// Counts a denial that has no record of its own.
+    pub(crate) fn note_denial(&self, grant: GrantId, tool: &str, rule: &str) {
+        let shortened =
+            |text: &str| text.split_at(text.floor_char_boundary(NAME_BYTES)).0.to_owned();
+        let key = (shortened(tool), shortened(rule));
+        let counted = &mut *self.counted.lock();
+        let has_room = counted.denial_rows < GRANTS_MAX;
+        let own = counted.denials.entry(grant).or_default();
+        if let Some(sum) = own.get_mut(&key) {
+            *sum = sum.saturating_add(1);
+        } else if has_room && own.len() < DENIED_TOOLS_MAX {
+            own.insert(key, 1);
+            counted.denial_rows += 1;
+        } else {
+            count(&mut counted.grants, (grant, "over_budget"), GRANTS_MAX);
+        }
+    }
+
+    pub(crate) fn take_denials(&self) -> Vec<CountedDenials> {
+        let mut counted = self.counted.lock();
+        counted.denial_rows = 0;
+        let all = std::mem::take(&mut counted.denials).into_iter().flat_map(|(grant, own)| {
+            own.into_iter().map(move |((tool, rule), count)| CountedDenials {
+                grant,
+                tool,
+                rule,
+                count,
+            })
+        });
+        all.collect()
     }
 
     /// Counts a failed authentication of `source`.
@@ -227,20 +266,27 @@ mod tests {
     const GRANT: GrantId = GrantId(*b"abcdefghijkl");
 
     fn denied() -> Refusal {
-        Refusal::Denied { message: "no".to_owned(), advice: String::new(), position: None }
+        Refusal::Denied {
+            message: "no".to_owned(),
+            advice: String::new(),
+            position: None,
+            is_pending: false,
+        }
     }
 
     #[test]
-    fn a_spent_budget_refuses_until_it_has_refilled() {
+    fn a_spent_budget_refills_although_the_flood_goes_on() {
         let (refusals, start) = refusals();
         for _ in 0..3 {
-            assert_eq!(refusals.check(GRANT, start), Ok(()));
+            assert!(!refusals.is_over_budget(GRANT, start));
             refusals.note(GRANT, &denied(), start);
         }
-        assert_eq!(refusals.check(GRANT, start), Err(Refusal::OverBudget));
-        let later = start.after(Duration::from_millis(500));
-        assert_eq!(refusals.check(GRANT, later), Ok(()));
-        assert_eq!(refusals.check(GrantId([b'x'; 12]), start), Ok(()));
+        assert!(!refusals.is_over_budget(GrantId([b'x'; 12]), start));
+        for now in (0..5).map(|step| start.after(Duration::from_millis(step * 100))) {
+            assert!(refusals.is_over_budget(GRANT, now));
+            refusals.note(GRANT, &denied(), now);
+        }
+        assert!(!refusals.is_over_budget(GRANT, start.after(Duration::from_millis(500))));
     }
 
     #[test]
@@ -250,22 +296,20 @@ mod tests {
             refusals.note(GRANT, &Refusal::NoQuorum, start);
             refusals.note(GRANT, &Refusal::UpstreamDown, start);
         }
-        assert_eq!(refusals.check(GRANT, start), Ok(()));
+        assert!(!refusals.is_over_budget(GRANT, start));
         assert_eq!(refusals.take(), None);
     }
 
     #[test]
-    fn refusals_over_budget_are_one_row_with_a_count() {
-        let (refusals, start) = refusals();
-        for _ in 0..3 {
-            refusals.note(GRANT, &denied(), start);
+    fn a_flood_of_made_up_tools_takes_few_rows_and_loses_no_count() {
+        let (refusals, _) = refusals();
+        for number in 0..1_000 {
+            refusals.note_denial(GRANT, &format!("tool{}", number % 100), "/default");
         }
-        for _ in 0..7 {
-            assert!(refusals.check(GRANT, start).is_err());
-        }
-        let taken = refusals.take().unwrap();
-        assert_eq!(taken.grants, [(GRANT, "over_budget".to_owned(), 7)]);
-        assert_eq!(refusals.take(), None);
+        let named = refusals.take_denials();
+        assert_eq!(Vec::from_iter(named.iter().map(|it| it.count)), [10; DENIED_TOOLS_MAX]);
+        assert_eq!(refusals.take().unwrap().grants, [(GRANT, "over_budget".to_owned(), 840)]);
+        assert_eq!(refusals.take_denials(), []);
     }
 
     #[test]

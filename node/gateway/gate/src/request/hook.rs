@@ -121,7 +121,6 @@ impl HookRequest<'_> {
             HookPhase::Before if is_skipped => self.announce_conversation().await?,
             HookPhase::After(_) if is_skipped => {}
             HookPhase::Before => {
-                gateway.ledger.check_budget(grant.id)?;
                 let secret = &gateway.sessions.key.for_call_digests();
                 let text = self.arguments(secret).await?;
                 let mut call = self.call(&text)?;

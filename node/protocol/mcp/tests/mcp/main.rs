@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod blocks;
+mod decisions;
 mod links;
 mod messages;
 mod properties;

@@ -122,12 +122,6 @@ fn each_error_response_has_the_expected_status_and_code() {
         (reply::method_denied(&id, "x/y"), 200, -31001, "denied by policy: x/y"),
         (reply::unavailable(Some(&id), "no quorum", 2), 503, -31003, "not forwarded: no quorum"),
         (
-            reply::too_many_refusals(Some(&id), 1),
-            429,
-            -31004,
-            "too many rejected requests; not evaluated",
-        ),
-        (
             reply::outcome_unknown(&id),
             200,
             -31005,

@@ -16,7 +16,7 @@ use crate::command::{
     IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, NotCaptured, RELEASE_1_1,
     RELEASE_1_2, RuleOptions, ServerId,
 };
-use crate::effects::{CommandResult, DenialHint, Rejection};
+use crate::effects::{CommandResult, DenialHint, DeniedBy, Rejection};
 use crate::planted::{self, Bug};
 use crate::rows::tools::{ApprovalOptions, ApprovalRequest, ApprovalStatus, NamedVotes};
 use crate::rows::{Grant, Policy, VaultRow};
@@ -143,16 +143,22 @@ impl State {
                 tally.waived.extend(matching.iter().filter_map(limit));
             }
             all.push(match clearance {
-                Clearance::Stopped(ruling) => {
+                Clearance::Stopped(mut ruling) => {
+                    if ruling.reason == Some("indeterminate") {
+                        ruling.message = own.message.clone().or(ruling.message);
+                    }
                     let waivable = Vec::from_iter(matching.iter().filter_map(limit));
                     EvaluatedElement::Deny(self.unless_futile(*ruling, tally, element, &waivable)?)
                 }
                 Clearance::Cleared(request) => match evaluate(tally, element, layer)? {
                     EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
-                    EvaluatedElement::Deny(ruling) => EvaluatedElement::Deny(DenialDetails {
-                        message: own.message.clone().or(ruling.message),
-                        ..ruling
-                    }),
+                    EvaluatedElement::Deny(mut ruling) => {
+                        // A limit keeps its message, because the given one is about a rule.
+                        if matches!(ruling.by, DeniedBy::Policy(_)) {
+                            ruling.message = own.message.clone().or(ruling.message);
+                        }
+                        EvaluatedElement::Deny(ruling)
+                    }
                 },
             });
         }

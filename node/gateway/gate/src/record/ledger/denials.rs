@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use tollbook_state::command::split_row;
-use tollbook_state::command::{CallId, Cause, NotCaptured, OwnerProof};
+use tollbook_state::command::{CallId, Cause, Command, NotCaptured, OwnerProof, RELEASE_2_0};
 use tollbook_state::limits::GRANT_REQUESTS_BYTES;
 use tollbook_state::{ApprovalRequest, Bound, Denial, DeniedBy, ElementResult, State};
 
 use super::{AdmissionError, Ledger};
-use crate::answer::denial::{self, UNKNOWN_VALUE_ADVICE};
+use crate::answer::denial::{self, COUNTED, UNKNOWN_VALUE_ADVICE};
 use crate::answer::position::Position;
 use crate::answer::refusal::Refusal;
 use crate::call::Call;
@@ -42,11 +42,39 @@ impl DeniedCall {
             return Refusal::CallLocked { advice, position };
         }
         let message = denial::told(&self.denial);
-        Refusal::Denied { message, advice, position }
+        let is_pending = self.denial.reason == Some("ask") && self.denial.request.is_some();
+        Refusal::Denied { message, advice, position, is_pending }
     }
 }
 
 impl Ledger {
+    /// If the grant has used up its budget of recorded denials: counts and returns those of this
+    /// intent. `None` if the intent must be committed, as every allowed one is.
+    pub(super) fn counted_denials(
+        &self,
+        grant: &Grant,
+        calls: &[&Call],
+        intent: &Command,
+    ) -> Option<Vec<ElementResult>> {
+        if !self.refusals.is_over_budget(grant.id, self.clock.moment()) {
+            return None;
+        }
+        let state = self.replica.copy();
+        if state.version() < RELEASE_2_0 {
+            return None;
+        }
+        let mut elements = state.plain_denials(intent.clone(), self.replica.now())?;
+        for (element, call) in elements.iter_mut().zip(calls) {
+            if let ElementResult::Denied(denial) = element {
+                let tool = call.tool();
+                let name = tool.as_ref().map_or_else(|| call.method(), |tool| &tool.name);
+                self.refusals.note_denial(grant.id, name, &denial.rule);
+                denial.call = COUNTED;
+            }
+        }
+        Some(elements)
+    }
+
     /// `elements` and `texts` are in the order of `calls`. `texts` may be empty.
     pub(super) fn denied(
         &self,
@@ -62,8 +90,12 @@ impl Ledger {
                 refusals.push(Refusal::NotRun);
                 continue;
             };
-            denial.message = own.message.take().or(denial.message);
-            call.note_record(denial.index, denial.frame);
+            if let Some((_, message)) = own.message.take().filter(|it| is_by_rule(&denial, it.0)) {
+                denial.message = Some(message);
+            }
+            if denial.call != COUNTED {
+                call.note_record(denial.index, denial.frame);
+            }
             let cause = DeniedBy::Policy(Cause::NotCaptured(NotCaptured::OverBudget));
             if denial.is_over_budget || denial.by == cause {
                 self.uncaptured.add(NotCaptured::OverBudget, self.clock.wall());
@@ -95,9 +127,7 @@ impl Ledger {
     }
 
     fn denied_call(&self, grant: &Grant, denial: Denial, texts: UnrecordedTexts) -> DeniedCall {
-        let is_cause =
-            |row| matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row);
-        let objection = texts.objections.into_iter().find(|(row, _)| is_cause(*row));
+        let objection = texts.objections.into_iter().find(|(row, _)| is_by_rule(&denial, *row));
         let at_limit = self.replica.read(|state| reached_limit(state, &denial));
         if let Some(reason) = &at_limit {
             tracing::warn!("denied a call: {reason}");
@@ -116,7 +146,9 @@ impl Ledger {
                     .map(|request| request.call),
                 hint: texts.hint.or_else(of_values),
                 objection: at_limit.or_else(|| objection.map(|(_, text)| text)),
-                position: self.position(denial.call, denial.index, denial.frame),
+                position: self
+                    .position(denial.call, denial.index, denial.frame)
+                    .filter(|it| it.call != COUNTED),
                 denial,
             }
         })
@@ -134,6 +166,10 @@ impl Ledger {
         let url = self.sso_url.as_deref()?.trim_end_matches('/');
         Some(format!("{url}/me/#/confirm/{}", request.id))
     }
+}
+
+fn is_by_rule(denial: &Denial, row: u32) -> bool {
+    matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row)
 }
 
 /// Names the system limit that caused a denial, if one did.

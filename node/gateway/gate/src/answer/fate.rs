@@ -1,0 +1,70 @@
+//! What each rejection tells the client about its call.
+
+use tollbook_audit::execution::Execution;
+use tollbook_mcp::CallFate;
+
+use super::refusal::Refusal;
+use super::upstream_error::UpstreamFailure;
+
+impl Refusal {
+    /// `None` for a request that is no valid call, and for a hidden tool, which must look like one
+    /// that does not exist.
+    pub(super) fn fate(&self) -> Option<CallFate> {
+        let of_failure = |failure: &UpstreamFailure| match failure.execution() {
+            Execution::DidNotRun => CallFate::NotSent,
+            Execution::MayHaveRun => CallFate::MayHaveRun,
+            Execution::Ran => CallFate::Ran,
+        };
+        Some(match self {
+            Self::Denied { is_pending: true, .. } => CallFate::Pending,
+            Self::CallLocked { .. }
+            | Self::Denied { is_pending: false, .. }
+            | Self::Locked
+            | Self::LockedOverBudget
+            | Self::MethodDenied { .. } => CallFate::Denied,
+            Self::AtLimit(_)
+            | Self::Busy
+            | Self::ClockJumped
+            | Self::DiskFull
+            | Self::Draining
+            | Self::NoCredential
+            | Self::NoPayloadKey
+            | Self::NoQuorum
+            | Self::NoSigningKey
+            | Self::NoToken(_)
+            | Self::NotRun
+            | Self::PastAdmit
+            | Self::Stale => CallFate::Undecided,
+            Self::Stdio(_) | Self::Unsent { .. } | Self::UpstreamDown => CallFate::NotSent,
+            Self::Unanswered(failure) => of_failure(failure),
+            Self::UpstreamRefused { status } => {
+                of_failure(&UpstreamFailure::Failed { status: *status, retry_after_s: None })
+            }
+            Self::LockedInFlight | Self::Unsettled => CallFate::MayHaveRun,
+            Self::BodyLate
+            | Self::BodyTooLarge { .. }
+            | Self::Cancelled
+            | Self::HeaderFault(_)
+            | Self::HeaderRepeated { .. }
+            | Self::Hidden { .. }
+            | Self::HookMalformed(_)
+            | Self::HookTokenNeeded
+            | Self::HostUnknown
+            | Self::LengthTwofold
+            | Self::ListUnreadable
+            | Self::Malformed(_)
+            | Self::MethodNotAllowed { .. }
+            | Self::NotHanded
+            | Self::OriginForbidden
+            | Self::PathUnknown
+            | Self::ResponseUnasked
+            | Self::ServerUnknown
+            | Self::SessionUnknown
+            | Self::Unauthenticated(_)
+            | Self::Unheard { .. }
+            | Self::UnknownName { .. }
+            | Self::UpstreamBroken(_)
+            | Self::VersionUnsupported => return None,
+        })
+    }
+}
