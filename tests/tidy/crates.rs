@@ -23,8 +23,8 @@ const EDGES: [(&str, &str); 37] = [
     ("connect", "api audit base mcp oauth tokens upstream"),
     (
         "control",
-        "api archive audit base clients evidence export gate inventory oauth policy raft state \
-         storage tokens upstream",
+        "api archive audit authoring base clients evidence export gate hooks inventory oauth \
+         policy raft state storage tokens upstream",
     ),
     (
         "daemon",

@@ -83,7 +83,7 @@ fn a_rule_on_a_folder_covers_a_patch_after_cd_and_another_letter_case() {
     for (cwd, folder, passes) in [
         ("/project", "src", true),
         ("/project", "secrets", false),
-        ("/project", "Secrets", true),
+        ("/project", "Secrets", false),
         ("/Users/ann/project", "Secrets", false),
     ] {
         let command = format!("cd {folder} && apply_patch <<'E'\n*** Add File: a\n+b\nE");

@@ -27,7 +27,8 @@ fn fixture(nodes: usize, settings: &str) -> ClusterFixture {
 
 /// An agent with both servers, whose grant is named like its user.
 fn agent_of(fixture: &ClusterFixture, user: &str) -> Agent {
-    fixture.granted(&format!("{user} --server bank --server wiki --policy open --owner {user}"))
+    let servers = "--server bank --server wiki";
+    fixture.granted(&format!("{user} {servers} --policy open --owner {user} --unlisted"))
 }
 
 /// Places a lock, and returns its ID.

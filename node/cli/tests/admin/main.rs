@@ -46,6 +46,7 @@ mod report_keys;
 mod restored_history;
 mod retention;
 mod reviews;
+mod rules;
 mod sandbox_options;
 mod secret_leaks;
 mod secrets;

@@ -1,7 +1,8 @@
 // Forms and dialogs that change something. Each can show the equivalent CLI command.
 
-import { api, Pending } from "./api.js";
-import { address, box, button, details, el, fill, foreign, line, link, problem } from "./dom.js";
+import { api, Pending, unlisted } from "./api.js";
+import { address, box, button, checkbox, details, el, fill, foreign } from "./dom.js";
+import { line, link, problem } from "./dom.js";
 import { notice, waiting } from "./layout.js";
 
 /** @typedef {Record<string, string>} Values */
@@ -65,7 +66,8 @@ export function action({ label, fields, danger, words, run }, dialog) {
     said,
     words && details("CLI command", same),
   );
-  const showCommand = () => fill(same, words && command(...words(valuesOf(form))));
+  const showCommand = () =>
+    fill(same, words && command(...words(valuesOf(form)), valuesOf(form).anyway && "--unlisted"));
   /** @type {(result: Child) => unknown} */
   const finish = (result) => (dialog ? dialog.finish(result) : fill(said, result));
   form.addEventListener("input", showCommand);
@@ -74,14 +76,19 @@ export function action({ label, fields, danger, words, run }, dialog) {
     if (submit.ariaDisabled) return;
     // A button that is `disabled` would lose the focus.
     submit.ariaDisabled = "true";
+    const values = valuesOf(form);
+    unlisted.isAccepted = !!values.anyway;
     fill(said, waiting("Waiting for the node"));
-    await run(valuesOf(form)).then(finish, (error) => {
+    await run(values).then(finish, (error) => {
       const { token, link: collect } = error.problem?.issued ?? {};
       if (error instanceof Pending) finish(waitsForApproval(error));
       else if (token ?? collect)
         finish([problem(error), token ? shownOnce(token) : copyable(collect, "link")]);
+      else if (error.problem?.code === "TB-ADMIN-UNMATCHED")
+        fill(said, problem(error), checkbox("Accept the unlisted names", { name: "anyway" }));
       else fill(said, problem(error));
     });
+    unlisted.isAccepted = false;
     submit.ariaDisabled = null;
   };
   showCommand();

@@ -40,6 +40,9 @@ export function signIn(why) {
   return signingIn;
 }
 
+/** Set while a form runs whose user has accepted rules that name no listed tool or argument. */
+export const unlisted = { isAccepted: false };
+
 /** A body that is a string is sent as it is.
  * @type {(path: string, options?: Routes.Options) => Promise<Response>} */
 async function send(path, options = {}) {
@@ -47,6 +50,7 @@ async function send(path, options = {}) {
   const headers = new Headers({ "Content-Type": "application/json" });
   if (revision !== undefined) headers.set("If-Match", `"${revision}"`);
   if (sessionStorage.team && isConsole) headers.set("Tollbook-Team", sessionStorage.team);
+  if (unlisted.isAccepted) headers.set("Tollbook-Unlisted", "true");
   if (options.inBackground) headers.set("Tollbook-Background", "1");
   const sent = {
     method,

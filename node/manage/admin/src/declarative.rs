@@ -8,6 +8,7 @@ pub(crate) mod handlers;
 pub(crate) mod items;
 pub(crate) mod managed;
 pub(crate) mod plan;
+mod trial;
 
 use http::StatusCode;
 

@@ -10,6 +10,7 @@ pub(crate) mod operations;
 pub(crate) mod plan;
 pub(crate) mod plan_servers;
 pub(crate) mod usage;
+mod warnings;
 
 use tollbook_api as api;
 use tollbook_state::command::Permission::{Administer, Read};

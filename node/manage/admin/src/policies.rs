@@ -3,6 +3,7 @@
 mod approvers;
 pub(crate) mod describe;
 pub(crate) mod drafts;
+pub(crate) mod fit;
 pub(crate) mod handlers;
 mod marks;
 pub(crate) mod operations;

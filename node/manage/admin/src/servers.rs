@@ -7,6 +7,7 @@ pub(crate) mod handlers;
 pub(crate) mod hooks;
 pub(crate) mod oauth;
 pub(crate) mod operations;
+mod orphans;
 pub(crate) mod plain_http;
 mod plan;
 mod processes;

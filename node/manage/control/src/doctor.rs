@@ -15,6 +15,7 @@ pub mod recovery;
 mod scim;
 mod servers;
 pub mod teams;
+mod unmatched;
 mod users;
 
 use std::sync::Arc;

@@ -23,6 +23,7 @@ pub mod names;
 pub mod oauth_expiry;
 pub mod payload;
 pub mod payload_reader;
+pub mod policy_fit;
 pub mod process_log;
 pub mod reload;
 pub mod replay;

@@ -321,7 +321,7 @@ impl ScenarioGateway {
         inputs.time = inputs.time.or_else(|| policy.local_time(self.now.0));
         let mut ruled = CallDecision::of_tool(&policy, tool, arguments, &pinned, &inputs);
         // A scenario stores no records, so use the message that the agent is told.
-        if let Some(message) = ruled.unrecorded.take().and_then(|it| it.message) {
+        if let Some((_, message)) = ruled.unrecorded.take().and_then(|it| it.message) {
             ruled.controls().message = Some(message);
         }
         ruled.hash_marks(&self.key(SetHolder::Marks));

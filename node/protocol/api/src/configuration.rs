@@ -74,7 +74,7 @@ pub struct Configuration {
     pub settings: Option<SettingsConfig>,
 }
 
-/// A policy. It has exactly one of these fields.
+/// A policy. It has exactly one of `file`, `text` and `document`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PolicyConfig {
@@ -88,6 +88,9 @@ pub struct PolicyConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<BTreeMap<String, Value>>")]
     pub document: Option<Value>,
+    /// Accept rules that name no tool or argument of the policy's servers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unlisted: bool,
 }
 
 /// A grant. Changing its server, owner or issuer replaces it with one that has a new token.

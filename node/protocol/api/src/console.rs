@@ -83,7 +83,7 @@ pub struct PolicyText {
 /// The result of checking a valid draft policy.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DraftChecked {
-    /// Warnings to review.
+    /// Warnings to review, and errors for rules that match none of the servers' tools.
     pub warnings: Vec<Finding>,
     /// How it differs from the active policy.
     pub differences: Vec<PolicyDifference>,

@@ -25,6 +25,9 @@ pub struct ActiveSsoRules {
     /// For a team that has a limit: the groups to whose members it may give access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub team_groups: Option<Vec<String>>,
+    /// After a change: the rules of its policies that do not fit their servers' tools.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One user's sign-in from one client to one server.

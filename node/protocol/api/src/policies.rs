@@ -134,3 +134,6 @@ pub struct LostMark {
     /// When the last lost mark would have expired, and the rules work again by themselves.
     pub until: String,
 }
+
+/// With the value `true`, this request header accepts rules that name no known tool or argument.
+pub const UNLISTED_HEADER: &str = "tollbook-unlisted";

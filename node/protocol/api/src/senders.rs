@@ -14,13 +14,24 @@ pub struct GrantBinding {
     #[schemars(with = "String")]
     pub certificate: Option<String>,
     /// Networks that its address must be in, such as `10.0.0.0/8`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "not_empty")]
+    #[schemars(length(min = 1))]
     pub networks: Vec<String>,
 }
 
 /// Rejects null. An unset template variable leaves the field null, which must not mean "unbound".
 fn not_null<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     String::deserialize(from).map(Some)
+}
+
+/// Rejects an empty list, which could mean any network or none.
+fn not_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let networks = Vec::deserialize(from)?;
+    if networks.is_empty() {
+        let message = "`networks` is empty, which would bind nothing; list a network, or remove it";
+        return Err(serde::de::Error::custom(message));
+    }
+    Ok(networks)
 }
 
 impl From<&SenderBinding> for GrantBinding {

@@ -111,7 +111,7 @@ fn uploads_resume_only_when_the_keys_have_a_new_place_too() {
     node.restart_as(
         serve.env("TOLLBOOK_ARCHIVE_URL", new_url).env("TOLLBOOK_ARCHIVE_KEYS_URL", old_url),
     );
-    eventually(|| node.latest_log().contains("set both").then_some(()));
+    eventually(|| node.latest_log().contains("to a new prefix").then_some(()));
     assert!(files_in(new.path()).is_empty());
     node.restart_as(serve.env_remove("TOLLBOOK_ARCHIVE_KEYS_URL"));
     let verify = format!("archive verify --url {}", new.path().display());

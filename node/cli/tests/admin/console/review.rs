@@ -3,6 +3,7 @@
 use regex::Regex;
 use serde_json::{Value, json};
 
+use tollbook_kit::issuer::Issuer;
 use tollbook_kit::{assert_has, mock};
 
 use crate::tools::fixture::{ClusterFixture, tool};
@@ -132,8 +133,10 @@ fn sso_rules_are_shown_in_their_order_with_their_policies() {
     fixture.server("s", &[json!([])]);
     fixture.apply("p", &json!({"pay": up_to(7_000_001)}));
     let rules = (0..11).map(|at| json!({"server": "s", "policy": "p", "owners": [at.to_string()]}));
-    let issuer = mock::serve(|_| mock::response(404, "", ""));
-    let provider = json!({"issuer": issuer, "client_id": "c", "owner": "email"});
+    let issuer = Issuer::start(json!({}));
+    let provider = json!({
+        "issuer": issuer.url, "client_id": "c", "owner": "email", "networks": ["127.0.0.0/8"],
+    });
     let sso = json!({"version": "1", "provider": provider, "grants": Vec::from_iter(rules)});
     let plan = fixture.run(&format!("plan {}", fixture.file("c.json", &json!({"sso": sso}))), 3);
     assert_has(&plan, "7000001");

@@ -129,8 +129,6 @@ fn a_value_that_means_something_else_gets_a_warning() {
         (denying("eq", "'${DB}'"), "like a variable"),
         (grant("owner: ${USER}"), ":7: grants.g.owner: this looks like a variable"),
         (grant("binding:"), ":7: grants.g.binding: this field is empty"),
-        (grant("binding: {}"), "restricts nothing"),
-        (grant("binding: {networks: []}"), "restricts nothing"),
         (grant("expires:"), "has no value"),
         ("    tools:".into(), "has no value"),
         ("    ca: ''".into(), "restricts nothing"),
@@ -140,6 +138,10 @@ fn a_value_that_means_something_else_gets_a_warning() {
     ] {
         let file = fixture.file("c.yaml", &format!("{SERVER}{rest}\n"));
         assert_has(&fixture.run(&format!("plan {file}"), 3), part);
+    }
+    for empty in ["binding: {}", "binding: {networks: []}"] {
+        let file = fixture.file("c.yaml", &format!("{SERVER}{}\n", grant(empty)));
+        assert_has(&fixture.run(&format!("plan {file}"), 2), "remove it");
     }
 }
 

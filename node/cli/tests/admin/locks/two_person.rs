@@ -93,7 +93,7 @@ fn in_the_mode_everything_only_a_proven_restriction_applies_at_once() {
         (with(tighter, "methods", json!({"allow": ["sampling/createMessage"]})), 75),
     ] {
         let file = fixture.file("p.json", &document);
-        fixture.run(&format!("policy apply open {file} {root}"), code);
+        fixture.run(&format!("policy apply open {file} --unlisted {root}"), code);
     }
     let mut files =
         json!({"policies": {"open": {"document": denied}}, "grants": {"new": {"server": "bank"}}});

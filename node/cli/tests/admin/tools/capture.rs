@@ -65,7 +65,7 @@ fn agent_with(fixture: &ClusterFixture, audit: &Value) -> Agent {
     let policy = json!({
         "version": "1", "default": "allow", "audit": audit, "tools": {"denied": {"deny": "No."}}
     });
-    fixture.run(&format!("policy apply s {}", fixture.file("p", &policy)), 0);
+    fixture.run(&format!("policy apply s --unlisted {}", fixture.file("p", &policy)), 0);
     agent
 }
 

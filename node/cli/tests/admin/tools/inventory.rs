@@ -206,7 +206,8 @@ fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
     let fixture = ClusterFixture::of(1, "");
     let server = fixture.server("s", &[json!([tool("a", "")])]);
     let tools = json!({"old": {"only": ["n"]}, "asks": always_asks(), "later": {}});
-    let agent = fixture.agent("s", &tools);
+    fixture.apply("s", &tools);
+    let agent = fixture.granted("s --server s --policy s --owner ann --unlisted");
     assert_has(&agent.call("old", &json!({"n": 1})), "ran");
     for (name, rule) in [("old", "/tools/old/only"), ("other", "/pin/other")] {
         assert_has(&agent.call(name, &json!({"m": 1})), "[POLICY DENIED]");

@@ -51,7 +51,7 @@ pub(crate) fn of_commands(
 ) -> Vec<SideEffects> {
     let mut trial = ChangeTrial::new(whole, scope.team);
     let of_one = |command| {
-        let TrialStep { before, changed } = trial.apply(std::slice::from_ref(command));
+        let TrialStep { before, changed, .. } = trial.apply(std::slice::from_ref(command));
         let change = StateChange::of(command);
         let count = |kind| changed.iter().filter(|it| it.kind == kind).count();
         let mut effects = SideEffects::default();

@@ -15,7 +15,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tollbook_api::{CONFIGURATION_BYTES_MAX, ConfigurationApplied, PlanAction, PlanRequest};
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    CHANGE_SETS, ChangeSet, KNOWN_VALUES, PlanOrigin, ProposedChange, RoleAssignment, SetHolder,
+    CHANGE_SETS, ChangeSet, KNOWN_VALUES, Permission, PlanOrigin, ProposedChange, RoleAssignment,
+    SetHolder,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
@@ -121,7 +122,13 @@ pub(crate) async fn plan(
     WantedConfiguration { request, _turn }: WantedConfiguration,
 ) -> Result<Response, AdminApiError> {
     let sees_values = guard::require(&context, staff.as_ref(), sets::SEE_VALUES).is_ok();
-    let planned = planned(&context, &admin, request, sees_values).await?;
+    let mut planned = planned(&context, &admin, request, sees_values).await?;
+    // A reader must not make the node connect to an address of their choice.
+    if guard::require(&context, staff.as_ref(), Permission::Administer).is_ok()
+        && let Some(rules) = planned.rules.take()
+    {
+        sso::handlers::check_provider(&context, rules).await?;
+    }
     respond::object(StatusCode::OK, &planned.plan, None)
 }
 
@@ -173,6 +180,7 @@ async fn planned(
         request_bytes: context.gateway.limits.body_bytes,
         data_url: context.gateway.door.base_url.clone(),
         sso_url: context.broker.sso.url.clone(),
+        health: Arc::clone(&context.gateway.health),
         labels: context.gateway.labels_of_other_policies("").await,
         values,
     };

@@ -2,12 +2,14 @@
 //! close the gap. It reports all errors at once, each with the place that it is about.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
 use tollbook_api::{Configuration, ConfigurationPlan, Finding, IssuedGrant, PlanRequest, Severity};
 use tollbook_audit::hex;
 use tollbook_control::config::StdioSettings;
+use tollbook_gate::health::Health;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::TeamObject;
 use tollbook_state::command::{ChangeKind, Command, Micros, RELEASE_1_2, ServerId};
@@ -43,6 +45,7 @@ pub(crate) struct PlanContext {
     pub(crate) labels: BTreeSet<String>,
     /// Has the key of the shared sets if the files manage them.
     pub(crate) values: ValueView,
+    pub(crate) health: Arc<Health>,
 }
 
 /// A plan, and what is needed to apply it.
@@ -119,6 +122,7 @@ pub(crate) fn plan(
         if commands > limits::SET_COMMANDS {
             return Err(AdminApiError::PlanTooLarge(commands));
         }
+        planner.try_commands(whole);
         planner.describe(whole, scope);
         planner.identify(whole);
         planner.planned.kind =

@@ -26,7 +26,9 @@ use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
 use super::grant_servers::{PartPlan, PartTerms};
 use super::operations::{self, GrantTerms, find, unknown, unrevoked, with_token};
+use super::warnings;
 use crate::change::{checks, submit};
+use crate::policies::fit::{GivenPolicy, Unlisted, check_grants};
 use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
@@ -95,6 +97,7 @@ pub(crate) async fn show(
 pub(crate) async fn create(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    unlisted: Unlisted,
     JsonBody(mut new): JsonBody<GrantNew>,
 ) -> Result<Response, AdminApiError> {
     checks::name("grant", &new.name)?;
@@ -113,7 +116,7 @@ pub(crate) async fn create(
     let now = respond::now(&context);
     let (server, server_name) = context.replica.read(|state| check_new(state, &new))?;
     let expires = checks::expires(new.expires.as_deref(), now)?;
-    let warnings = Vec::from_iter(label_warning(&context, &new).await?);
+    let warnings = warnings::of_new(&context, &new, unlisted).await?;
     let terms = GrantTerms {
         name: &new.name,
         server,
@@ -158,32 +161,6 @@ pub(crate) async fn create(
         address: respond::endpoint(&context, state, ServerId::ALL),
     });
     respond::made(&format!("grants/{}", made.id), &made, 1)
-}
-
-/// Labels are counted for each user, so a grant without one sees only what it read itself.
-async fn label_warning(
-    context: &AdminContext,
-    new: &GrantNew,
-) -> Result<Option<String>, AdminApiError> {
-    if new.owner.is_some() {
-        return Ok(None);
-    }
-    let names = new.more_servers.iter().map(|one| &one.policy).chain([&new.policy]).flatten();
-    let stored = context.replica.read(|state| {
-        Vec::from_iter(
-            names.filter_map(|name| Some((name.clone(), state.policy(name)?.text.clone()))),
-        )
-    });
-    respond::blocking(move || {
-        let tests_labels =
-            |text: &str| tollbook_policy::check(text).is_ok_and(|it| it.tests_labels());
-        let (name, _) = stored.iter().find(|(_, text)| tests_labels(text))?;
-        Some(format!(
-            "policy `{name}` tests data labels, but this grant has no user, so what the agent \
-             reads through another grant does not count; create its grants with the same `--user`"
-        ))
-    })
-    .await
 }
 
 /// Commits a new grant. It never exists without its binding, or with only some of its servers.
@@ -242,8 +219,13 @@ fn more_servers(
 /// Adds a server to a grant. The grant's tokens stay valid.
 pub(crate) async fn add_server(
     change: NamedChange,
+    unlisted: Unlisted,
     JsonBody(new): JsonBody<GrantServerNew>,
 ) -> Result<Response, AdminApiError> {
+    let context = &change.context;
+    respond::catch_up(context).await?;
+    let given = context.replica.read(|it| GivenPolicy::of(it, new.policy.as_deref(), &new.server));
+    check_grants(context, Vec::from_iter(given), unlisted).await?;
     let verb = format!("add server {} to grant", checks::shortened(&new.server));
     let name = change.name.clone();
     change_servers(change, &verb, |state, plan| {
@@ -337,6 +319,7 @@ pub(crate) async fn extend(
 /// Assigns another policy to a grant. Its tokens stay valid.
 pub(crate) async fn set(
     change: NamedChange,
+    unlisted: Unlisted,
     JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
 ) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
@@ -349,6 +332,8 @@ pub(crate) async fn set(
         policies::operations::check_exists(state, &policy).and(Ok(grant))
     });
     let (grant, held_to) = target.await?;
+    let given = GivenPolicy { policy: policy.clone(), server: grant.server };
+    check_grants(&change.context, vec![given], unlisted).await?;
     let put = operations::update(&change.actor.0, &grant, |put| put.policy = Some(policy));
     let revision = change.commit("change grant", &put, unknown, held_to).await?;
     change.context.probe.wait_until_applied().await;
@@ -441,6 +426,7 @@ pub(crate) fn overlap(text: Option<&str>) -> Result<u64, AdminApiError> {
 /// Validates a new grant, and returns the ID and the name of its server.
 fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String), AdminApiError> {
     checks::user(state, new.owner.as_deref())?;
+    operations::check_binds(new.binding.as_ref())?;
     let server = servers::operations::find(state, &new.server)?;
     if state.grant_by_label(&new.name).is_some() {
         let name = new.name.clone();

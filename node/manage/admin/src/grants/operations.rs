@@ -94,6 +94,14 @@ pub(crate) fn update(actor: &str, grant: &Grant, change: impl FnOnce(&mut GrantP
     Command::GrantPut(put)
 }
 
+/// Rejects a binding without conditions, whose grant would work from anywhere.
+pub(crate) fn check_binds(binding: Option<&GrantBinding>) -> Result<(), AdminApiError> {
+    if binding == Some(&GrantBinding::default()) {
+        return Err(AdminApiError::BindingEmpty);
+    }
+    Ok(())
+}
+
 /// Builds the command that sets a grant's binding; `None` if the binding is unchanged.
 pub(crate) fn bind(
     state: &State,

@@ -147,8 +147,9 @@ impl Planner<'_> {
     }
 
     fn bind(&mut self, name: &str, grant: GrantId, wanted: &GrantConfig) {
-        let bind =
-            operations::bind(self.state, &self.context.actor, grant, wanted.binding.as_ref());
+        let bind = operations::check_binds(wanted.binding.as_ref()).and_then(|()| {
+            operations::bind(self.state, &self.context.actor, grant, wanted.binding.as_ref())
+        });
         if let Some(command) = self.at(&["grants", name, "binding"], bind).flatten() {
             self.push(command);
         }

@@ -16,6 +16,7 @@ use tollbook_state::errors::TeamFault;
 
 use super::operations;
 use crate::change::submit;
+use crate::policies::fit::{self, FitOptions, PolicyFit, Unlisted};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
@@ -45,10 +46,11 @@ pub(super) async fn put(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(policy): Path<String>,
+    unlisted: Unlisted,
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
     let scopes = checked_scopes(&context, &policy, &config).await?;
-    replace(&context, &admin, &policy, scopes).await
+    replace(&context, &admin, &policy, scopes, unlisted).await
 }
 
 /// Two requests that attach a guardrail in different places can wait side by side.
@@ -56,6 +58,7 @@ pub(super) async fn attach(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(policy): Path<String>,
+    unlisted: Unlisted,
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
     let scopes = checked_scopes(&context, &policy, &config).await?;
@@ -63,12 +66,12 @@ pub(super) async fn attach(
         context.replica.read(|state| (state.guardrails().remove(&*policy), state.version()));
     let all = stored.into_iter().flatten().chain(scopes.iter().cloned()).collect();
     if version < RELEASE_1_2 {
-        return replace(&context, &admin, &policy, all).await;
+        return replace(&context, &admin, &policy, all, unlisted).await;
     }
     let actor = admin.0.clone();
     let name = policy.clone();
     let attach = TeamCommand::GuardrailAttach { actor, policy: name, scopes };
-    commit(&context, &admin, &policy, &all, attach.into()).await
+    commit(&context, &admin, &policy, &all, attach.into(), unlisted).await
 }
 
 async fn checked_scopes(
@@ -97,7 +100,7 @@ pub(super) async fn remove(
 ) -> Result<Response, AdminApiError> {
     submit::check_version(&context, RELEASE_1_1)?;
     respond::catch_up(&context).await?;
-    replace(&context, &admin, &policy, BTreeSet::new()).await
+    replace(&context, &admin, &policy, BTreeSet::new(), Unlisted(false)).await
 }
 
 async fn replace(
@@ -105,10 +108,11 @@ async fn replace(
     admin: &Actor,
     policy: &str,
     scopes: BTreeSet<GuardrailScope>,
+    unlisted: Unlisted,
 ) -> Result<Response, AdminApiError> {
     let actor = admin.0.clone();
     let put = TeamCommand::GuardrailPut { actor, policy: policy.into(), scopes: scopes.clone() };
-    commit(context, admin, policy, &scopes, put.into()).await
+    commit(context, admin, policy, &scopes, put.into(), unlisted).await
 }
 
 /// `scopes` are all places where the guardrail applies after the command.
@@ -118,11 +122,19 @@ async fn commit(
     policy: &str,
     scopes: &BTreeSet<GuardrailScope>,
     command: Command,
+    unlisted: Unlisted,
 ) -> Result<Response, AdminApiError> {
     let (shown, detaches) = context
         .replica
         .read(|state| (operations::shown(state, policy, scopes), state.detaches(policy, scopes)));
-    let shown = shown?;
+    let mut shown = shown?;
+    let name = policy.to_owned();
+    let wanted = scopes.clone();
+    let options = FitOptions::new(context, unlisted);
+    let fit = move |state: &_| PolicyFit::of_guardrail(state, state, &name, &wanted, &options);
+    if let Some(fit) = fit::on_state(context, fit).await? {
+        shown.warnings.extend(fit.unless_refused()?.sentences());
+    }
     let title = format!("{} guardrail {policy}", if detaches { "detach" } else { "attach" });
     let commands = std::slice::from_ref(&command);
     let kind = context.replica.read(|state| operations::change_kind(state, commands));

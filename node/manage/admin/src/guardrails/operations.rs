@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_audit::hex;
-use tollbook_policy::redacts_before_check;
+use tollbook_policy::{guardrail_fault, redacts_before_check};
 use tollbook_state::State;
 use tollbook_state::catalog::{StateChange, TeamChange};
 use tollbook_state::command::{
@@ -19,21 +19,8 @@ use crate::web::problem::AdminApiError;
 
 /// Rejects a valid policy that cannot be a guardrail.
 pub(crate) fn check_policy(name: &str, text: &str) -> Result<(), AdminApiError> {
-    let document: Value =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(AdminApiError::Json)?;
-    let uses = |field| hooks::tools_using(&document, field).next().is_some();
-    let mut audited =
-        document.pointer("/audit/tools").and_then(Value::as_object).into_iter().flatten();
-    let why = if document.get("default").is_none() {
-        "must state `default`; add `\"default\": \"allow\"` to restrict only what it names"
-    } else if uses("remember") {
-        "cannot have `remember`, because any team's results would add values; remove that field"
-    } else if audited.any(|(_, rules)| rules.get("omit").is_some()) {
-        "cannot have `omit`, because it only adds to what is recorded; remove that field"
-    } else {
-        return Ok(());
-    };
-    Err(AdminApiError::Guardrail(format!("as a guardrail, policy `{name}` {why}")))
+    let refusal = |why| AdminApiError::Guardrail(format!("as a guardrail, policy `{name}` {why}"));
+    guardrail_fault(text).map_or(Ok(()), |why| Err(refusal(why)))
 }
 
 /// Checks a policy's new text, if the policy is a guardrail.

@@ -16,6 +16,7 @@ use tollbook_control::payload::Decryptor;
 use tollbook_control::replay::ReplayJob;
 use tollbook_control::replay::ReplaySubject;
 
+use super::fit::Unlisted;
 use super::{handlers, operations};
 use crate::AdminContext;
 use crate::audit::evidence;
@@ -50,7 +51,9 @@ pub(crate) async fn check(
 ) -> Result<Response, AdminApiError> {
     let (put, policy) = handlers::read(&context, &admin, &name, request).await?;
     let differences = handlers::compare(&context, &put).await?;
-    let warnings = super::approvers::warnings_for(&context, &policy, &put.text);
+    let mut warnings = super::approvers::warnings_for(&context, &policy, &put.text);
+    let fit = handlers::fit(&context, &put, Unlisted(false)).await?;
+    warnings.extend(operations::findings(&fit.findings));
     let replica = context.replica.clone();
     let classify = move || replica.read(|state| operations::change_kind(state, &put));
     let kind = respond::blocking(classify).await?;

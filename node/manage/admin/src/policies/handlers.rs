@@ -12,6 +12,7 @@ use tollbook_base::times;
 use tollbook_state::command::{ChangeKind, Command, PolicyPut, ProposedChange};
 use tollbook_state::{CommandResult, Policy, State as ClusterState};
 
+use super::fit::{self, FitOptions, PolicyFit, Unlisted};
 use super::operations::{self, unknown};
 use crate::change::{checks, submit};
 use crate::servers::hooks;
@@ -48,17 +49,19 @@ pub(crate) async fn show(
 
 pub(crate) async fn apply(
     change: NamedChange,
+    unlisted: Unlisted,
     request: Request,
 ) -> Result<Response, AdminApiError> {
-    put(change, request, None).await
+    put(change, unlisted, request, None).await
 }
 
 /// Like `apply`, but requires two-person approval regardless of the setting.
 pub(crate) async fn propose(
     change: NamedChange,
+    unlisted: Unlisted,
     request: Request,
 ) -> Result<Response, AdminApiError> {
-    put(change, request, Some(ChangeKind::Proposal)).await
+    put(change, unlisted, request, Some(ChangeKind::Proposal)).await
 }
 
 /// Reads and compiles the policy in a request's body.
@@ -91,13 +94,30 @@ pub(crate) async fn compare(
     respond::blocking(move || operations::compare(active.as_deref(), &draft)).await
 }
 
+/// How a draft fits the tools of the servers that its policy governs.
+pub(crate) async fn fit(
+    context: &AdminContext,
+    put: &PolicyPut,
+    unlisted: Unlisted,
+) -> Result<PolicyFit, AdminApiError> {
+    let name = put.name.clone();
+    let text = put.text.clone();
+    let options = FitOptions::new(context, unlisted);
+    fit::on_state(context, move |state| {
+        let active = state.policy(&name).map(|policy| &*policy.text);
+        PolicyFit::of_revision(state, &name, &text, active, &options)
+    })
+    .await
+}
+
 async fn put(
     change: NamedChange,
+    unlisted: Unlisted,
     request: Request,
     mut kind: Option<ChangeKind>,
 ) -> Result<Response, AdminApiError> {
     let (mut put, policy) = read(&change.context, &change.actor, &change.name, request).await?;
-    let warnings = super::approvers::warnings_for(&change.context, &policy, &put.text);
+    let mut warnings = super::approvers::warnings_for(&change.context, &policy, &put.text);
     let digest = hex(&put.digest.0);
     let target = change.target(|state, name| {
         let revision = state.policy(name).map_or(0, |policy| policy.revision);
@@ -111,6 +131,9 @@ async fn put(
         guardrails::operations::check_revision(state, &name, &put.text)?;
         operations::admit(state, &policy)
     })?;
+    warnings.extend(operations::findings(
+        &fit(&context, &put, unlisted).await?.unless_refused()?.findings,
+    ));
     submit::create_keys(&context, &change.actor, keys).await?;
     if kind.is_none()
         && context.replica.read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))

@@ -78,11 +78,14 @@ pub(crate) async fn apply(
         crate::guardrails::operations::check_revision(state, name, &put.text)?;
         operations::admit(state, &policy).map(drop)
     })?;
+    // A shadow enforces nothing, so its unmatched rules are only warnings.
+    let fit = handlers::fit(context, &put, super::fit::Unlisted(true)).await?;
     let command =
         ShadowCommand::Put { actor: put.actor, name: put.name, digest: put.digest, text: put.text };
     change.commit("shadow policy", &command.into(), unknown, None).await?;
     context.probe.wait_until_applied().await;
-    let shadow = Shadow { warnings: findings(policy.warnings()), ..shown(context, name).await? };
+    let warnings = [findings(policy.warnings()), findings(&fit.findings)].concat();
+    let shadow = Shadow { warnings, ..shown(context, name).await? };
     respond::object(StatusCode::OK, &shadow, None)
 }
 

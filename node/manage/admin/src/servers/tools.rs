@@ -23,7 +23,7 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::operations::find;
-use super::{handlers, hooks};
+use super::{handlers, hooks, orphans};
 use crate::AdminContext;
 use crate::change::submit::{self, check_version};
 use crate::web::guard::Actor;
@@ -38,9 +38,17 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    listed(&context, &name, Vec::new()).await
+}
+
+async fn listed(
+    context: &AdminContext,
+    name: &str,
+    warnings: Vec<String>,
+) -> Result<Response, AdminApiError> {
+    respond::catch_up(context).await?;
     let mut listed = context.replica.read(|state| {
-        find(state, &name).map(|server| ServerTools {
+        find(state, name).map(|server| ServerTools {
             hooks: server.upstream.is_hooks(),
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
@@ -52,6 +60,7 @@ pub(crate) async fn list(
                 .list_failure(server)
                 .into_iter()
                 .chain(handlers::tool_warnings(state, server))
+                .chain(warnings)
                 .collect(),
         })
     })?;
@@ -180,6 +189,7 @@ pub(crate) async fn accept(
         }
         Ok(ToolCommand::Accept { actor: admin.0.clone(), server, hash, tools: asked.tools })
     })?;
+    let before = context.replica.read(|state| Box::new(state.clone()));
     let result =
         submit::commit(&context, &admin, format!("accept tools of {name}"), &command.into())
             .await?;
@@ -188,7 +198,8 @@ pub(crate) async fn accept(
     }
     problem::recorded(result)?;
     context.probe.wait_until_applied().await;
-    list(State(context), Path(name)).await
+    let orphans = orphans::after_acceptance(&context, before, &name).await?;
+    listed(&context, &name, orphans).await
 }
 
 pub(crate) async fn reject(

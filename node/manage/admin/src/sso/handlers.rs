@@ -22,6 +22,7 @@ use super::operations;
 use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
+use crate::policies::fit::{GivenPolicy, Unlisted, check_grants};
 use crate::web::guard::Actor;
 use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
@@ -31,12 +32,17 @@ use crate::{AdminContext, policies, servers, users};
 pub(crate) async fn show(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
+    shown_rules(&context, Vec::new())
+}
+
+fn shown_rules(context: &AdminContext, warnings: Vec<String>) -> Result<Response, AdminApiError> {
     let row =
         context.replica.read(|state| state.sign_in_rules().cloned()).ok_or(OAuthError::NoRules)?;
     let team = context.replica.team();
     let (document, parts) =
         context.replica.read(|state| (operations::document(state, team), state.sso_rule_parts()));
     let shown = api::ActiveSsoRules {
+        warnings,
         revision: row.revision,
         redirect: context.broker.url("/signed-in"),
         rules: serde_json::from_value(document.unwrap_or_default())
@@ -51,6 +57,7 @@ pub(crate) async fn show(
 pub(crate) async fn apply(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    unlisted: Unlisted,
     request: Request,
 ) -> Result<Response, AdminApiError> {
     let body =
@@ -82,12 +89,17 @@ pub(crate) async fn apply(
         }
         Ok::<_, AdminApiError>((put, rules))
     })?;
+    let given = context.replica.read(|state| {
+        let all = rules.grants.iter();
+        all.filter_map(|rule| GivenPolicy::of(state, Some(&rule.policy), &rule.server)).collect()
+    });
+    let warnings = check_grants(&context, given, unlisted).await?;
     check_provider(&context, rules).await?;
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     let title = "change the SSO rules".to_owned();
     problem::done(submit::commit(&context, &admin, title, &put).await?)?;
     context.probe.wait_until_applied().await;
-    show(State(context)).await
+    shown_rules(&context, warnings)
 }
 
 /// Contacts the provider only if it is new, so that rules can be changed while the current one is

@@ -2,6 +2,7 @@
 
 mod closed_request;
 mod exposure;
+mod policies;
 mod response;
 mod secrets;
 
@@ -31,6 +32,8 @@ use tollbook_upstream::vault::VaultError;
 
 pub(crate) use self::closed_request::ClosedRequest;
 pub(crate) use self::exposure::SecretExposure;
+pub(crate) use self::policies::UnmatchedRule;
+use self::policies::summary;
 use crate::servers::sandbox::StdioConflict;
 
 /// Why an admin request is rejected.
@@ -104,6 +107,8 @@ pub(crate) enum AdminApiError {
     Expires { found: String },
     #[error("{}", summary(.0))]
     Findings(Vec<Finding>),
+    #[error(transparent)]
+    Unmatched(#[from] UnmatchedRule),
     #[error("the cluster has reached its limit of {0}; remove some")]
     Full(SystemLimit),
     #[error("grant `{name}` is permanently revoked; create a new grant")]
@@ -172,6 +177,8 @@ pub(crate) enum AdminApiError {
          such as `10.0.0.0/8`"
     )]
     BindingNetwork(String),
+    #[error("`binding` has no condition; give it `certificate` or `networks`, or remove it")]
+    BindingEmpty,
     #[error("the arguments cannot be read: {0}; give a JSON object")]
     Arguments(String),
     #[error(
@@ -588,11 +595,4 @@ fn configuration_errors(count: usize, findings: &[Finding]) -> String {
         "nothing was changed, because the configuration has errors ({count}); the first is at \
          `{pointer}`: {message}"
     )
-}
-
-fn summary(findings: &[Finding]) -> String {
-    let first = findings.first().map(|first| {
-        format!(", the first at line {}, column {}: {}", first.line, first.column, first.message)
-    });
-    format!("the policy has errors{}; see `tollbook policy check`", first.unwrap_or_default())
 }

@@ -11,6 +11,7 @@ use tollbook_gate::ingress::IngressSettings;
 use tollbook_raft::NodeId;
 
 use super::probes::ProbeResult;
+use super::unmatched::UnmatchedRules;
 use super::{
     cluster, destinations, disk, files, limits, policies, public_url, recovery, scim, servers,
     users,
@@ -31,6 +32,7 @@ pub struct SlowChecks {
     pub(super) public_url: ProbeResult,
     pub(super) provider: ProbeResult,
     findings: Vec<Diagnosis>,
+    rules: UnmatchedRules,
 }
 
 /// What a node knows to be wrong with itself and its cluster.
@@ -55,7 +57,11 @@ impl SlowChecks {
     ) -> Self {
         let audit_log = Arc::clone(&senders.audit_log);
         let reloader = Arc::clone(reloader);
-        let scan = tokio::task::spawn_blocking(move || scan(&audit_log, &reloader));
+        let rules = self.rules.clone();
+        let scan = tokio::task::spawn_blocking(move || {
+            let gateway = &audit_log.gateway;
+            (scan(&audit_log, &reloader), rules.updated(&gateway.replica.copy(), &gateway.health))
+        });
         let public_url = async {
             let Some(url) = &senders.audit_log.identity.config.http.public_url else {
                 return ProbeResult::NotTried;
@@ -65,13 +71,15 @@ impl SlowChecks {
         };
         let (findings, public_url, provider) = tokio::join!(scan, public_url, provider);
         let failed = || vec![Diagnosis::warning("node", "some checks failed; see the process log")];
-        let mut findings = findings.unwrap_or_else(|_panicked| failed());
+        let (mut findings, rules) =
+            findings.unwrap_or_else(|_panicked| (failed(), UnmatchedRules::default()));
+        findings.extend(rules.findings());
         for (check, result) in [("public_url", &public_url), ("sso", &provider)] {
             if let ProbeResult::Fails(message) = result {
                 findings.push(Diagnosis::warning(check, message));
             }
         }
-        Self { public_url, provider, findings }
+        Self { public_url, provider, findings, rules }
     }
 }
 

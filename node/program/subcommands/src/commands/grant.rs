@@ -48,6 +48,9 @@ pub(super) enum GrantCommand {
         /// Server whose policy changes, if the grant has several
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
+        /// Accept rules that name no tool or argument that the server lists
+        #[arg(long)]
+        unlisted: bool,
     },
     /// Add a server to a grant, without changing its token
     #[command(after_help = "Example:\n  tollbook grant add-server anna jira --policy read-only")]
@@ -62,6 +65,9 @@ pub(super) enum GrantCommand {
         /// What the names of its tools begin with at `/mcp/` [default: from the server's name]
         #[arg(long)]
         prefix: Option<String>,
+        /// Accept rules that name no tool or argument that the server lists
+        #[arg(long)]
+        unlisted: bool,
     },
     /// Remove a server from a grant, without changing its token
     #[command(after_help = "Example:\n  tollbook grant remove-server anna jira")]
@@ -132,6 +138,9 @@ pub(super) struct GrantCreateArgs {
     issuer: Option<String>,
     #[command(flatten)]
     binding: BindingArgs,
+    /// Accept rules that name no tool or argument that the server lists
+    #[arg(long)]
+    unlisted: bool,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -203,11 +212,16 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
         }
-        GrantCommand::Set { grant, policy, server } => show(&set(grant, server, policy)?, output)?,
-        GrantCommand::AddServer { grant, server, policy, prefix } => {
+        GrantCommand::Set { grant, policy, server, unlisted } => {
+            show(&set(grant, server, policy, unlisted)?, output)?;
+        }
+        GrantCommand::AddServer { grant, server, policy, prefix, unlisted } => {
             let (path, new) =
                 (["grants", &grant.name, "servers"], GrantServerNew { server, policy, prefix });
-            show(&grant.node.client()?.send(Method::POST, &path, &new)?, output)?;
+            show(
+                &grant.node.client()?.with_unlisted(unlisted).send(Method::POST, &path, &new)?,
+                output,
+            )?;
         }
         GrantCommand::RemoveServer { grant, server } => {
             let path = ["grants", &grant.name, "servers", &server];
@@ -269,8 +283,9 @@ fn set(
     grant: GrantNameArgs,
     server: Option<String>,
     policy: String,
+    unlisted: bool,
 ) -> Result<api::Grant, Failure> {
-    let (client, path) = (grant.node.client()?, ["grants", &grant.name]);
+    let (client, path) = (grant.node.client()?.with_unlisted(unlisted), ["grants", &grant.name]);
     let (whole, change): (api::Grant, _) = (client.get(&path)?, GrantChange { policy });
     let part = match (&server, whole.servers.as_slice()) {
         (None, []) => return Ok(client.send(Method::PATCH, &path, &change)?),
@@ -304,7 +319,7 @@ fn length(typed: String) -> String {
 }
 
 fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
-    let client = create.node.client()?;
+    let client = create.node.client()?.with_unlisted(create.unlisted);
     let servers = create.server.iter().map(|one| {
         let (server, policy) = one.split_once('=').map_or((&**one, None), |(s, p)| (s, Some(p)));
         let policy = policy.map(str::to_owned).or_else(|| create.policy.clone());

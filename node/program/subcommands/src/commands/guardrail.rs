@@ -18,7 +18,13 @@ pub(super) enum GuardrailCommand {
     #[command(after_help = "Examples:\n  \
         tollbook guardrail attach no-secrets --all\n  \
         tollbook guardrail attach pci --teams payments,billing")]
-    Attach(GuardrailArgs),
+    Attach {
+        #[command(flatten)]
+        places: GuardrailArgs,
+        /// Accept rules that name no tool or argument that the server lists
+        #[arg(long)]
+        unlisted: bool,
+    },
     /// Stop applying a guardrail, which widens access
     ///
     /// Without --all, --teams or --server, it is detached everywhere.
@@ -63,7 +69,7 @@ const HEADS: [&str; 2] = ["guardrail", "applies to"];
 
 pub(super) fn run(command: GuardrailCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        GuardrailCommand::Attach(asked) => attach(asked, output)?,
+        GuardrailCommand::Attach { places, unlisted } => attach(places, unlisted, output)?,
         GuardrailCommand::Detach(asked) => detach(asked, output)?,
         GuardrailCommand::List { server, node } => {
             let client = node.client()?;
@@ -93,10 +99,11 @@ fn not_attached(policy: &str, place: &str) -> Failure {
     failure("TB-ADMIN-GUARDRAIL", Exit::NotFound, std::io::Error::other(message))
 }
 
-fn attach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {
+fn attach(asked: GuardrailArgs, unlisted: bool, output: Output) -> Result<(), Failure> {
     let places = GuardrailConfig { all: asked.all, teams: asked.teams, servers: asked.servers };
     let path = ["guardrails", &asked.policy, "attach"];
-    let attached = asked.node.client()?.send(Method::POST, &path, &places)?;
+    let attached =
+        asked.node.client()?.with_unlisted(unlisted).send(Method::POST, &path, &places)?;
     print(&attached, output)
 }
 

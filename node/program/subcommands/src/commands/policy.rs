@@ -84,7 +84,7 @@ pub(super) enum PolicyCommand {
     /// or if the arguments of some calls could not be read.
     #[command(after_help = "Example:\n  \
         tollbook policy learn --server shop --since 30d --token-file auditor.token > learned.json")]
-    Learn(learn::LearnArgs),
+    Learn(Box<learn::LearnArgs>),
     /// Show what a shadow policy would change, or enforce it
     ///
     /// Exits with 4 if not all calls were compared within 45 seconds, and with 75 if a change needs
@@ -207,6 +207,9 @@ pub(super) struct Apply {
     name: String,
     /// Policy file, in JSON
     file: PathBuf,
+    /// Accept rules that name no tool or argument that the server lists
+    #[arg(long)]
+    unlisted: bool,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -240,7 +243,6 @@ struct AppliedPolicy {
     digest: String,
 }
 
-/// `asked` is the `--output` flag, if given; `form` is the same with its default applied.
 fn reset_mark(name: &str, node: NodeArgs, output: Output) -> Result<Exit, Failure> {
     let mark: tollbook_api::LostMark = node.client()?.delete(&["lost-marks", name])?;
     match output {
@@ -250,6 +252,7 @@ fn reset_mark(name: &str, node: NodeArgs, output: Output) -> Result<Exit, Failur
     Ok(Exit::Done)
 }
 
+/// `asked` is the `--output` flag, if given; `form` is the same with its default applied.
 pub(super) fn run(
     policy: PolicyCommand,
     form: OutputForm,
@@ -266,7 +269,7 @@ pub(super) fn run(
         PolicyCommand::Recommend(asked) => recommend::run(asked, form.plain()?),
         PolicyCommand::Library(asked) => recommend::library(&asked, form.plain()?),
         PolicyCommand::Classify(asked) => recommend::classify(&asked, form.plain()?),
-        PolicyCommand::Learn(asked) => learn::run(asked, form.plain()?),
+        PolicyCommand::Learn(asked) => learn::run(*asked, form.plain()?),
         PolicyCommand::Shadow(asked) => shadow::run(asked, form.plain()?),
         PolicyCommand::Export(asked) => cedar::export(&asked, form.plain()?),
         PolicyCommand::Import(asked) => cedar::import(&asked, form.plain()?),
@@ -342,7 +345,7 @@ fn history(policy: api::Policy, output: Output) -> Result<(), Failure> {
 
 fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
     let text = read_text(&apply.file)?;
-    let client = apply.node.client()?;
+    let client = apply.node.client()?.with_unlisted(apply.unlisted);
     let file = apply.file.display().to_string();
     let shown = |finding: &Finding| note(findings::render(&file, &text, finding).trim_end());
     // Check an oversized policy locally, because the node would only reject the body's size.
@@ -411,7 +414,14 @@ fn rollback(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Res
         wanted: "a policy that has an earlier revision; see `tollbook policy history`",
     })?;
     let old: PolicyText = client.get(&["policies", name, "revisions", &revision.to_string()])?;
-    report(client.put_text(&["policies", name], Some(active.revision), old.text)?, output)
+    // A rollback is often urgent, and its rules have been active before.
+    let client = client.with_unlisted(true);
+    let applied: PolicyApplied =
+        client.put_text(&["policies", name], Some(active.revision), old.text)?;
+    for finding in applied.warnings.iter().filter(|it| tollbook_policy::lets_calls_pass(&it.code)) {
+        super::warn(&format!("line {}: {}", finding.line, finding.message));
+    }
+    report(applied, output)
 }
 
 fn report(applied: PolicyApplied, output: Output) -> Result<Exit, Failure> {

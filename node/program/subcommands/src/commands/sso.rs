@@ -24,6 +24,9 @@ pub(super) enum SsoCommand {
     Apply {
         /// SSO rules file, in JSON
         file: PathBuf,
+        /// Accept rules that name no tool or argument that the server lists
+        #[arg(long)]
+        unlisted: bool,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -79,10 +82,12 @@ struct Entitlement<'a> {
 
 pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        SsoCommand::Apply { file, node } => {
+        SsoCommand::Apply { file, unlisted, node } => {
             let text = read(&file)?;
             let is_of_team = team_grants(&text).is_some();
-            let applied: ActiveSsoRules = node.client()?.put_text(&["sign-in"], None, text)?;
+            let applied: ActiveSsoRules =
+                node.client()?.with_unlisted(unlisted).put_text(&["sign-in"], None, text)?;
+            applied.warnings.iter().for_each(|text| super::warn(text));
             // A team's rules have no provider, and no revision of their own.
             let rows = if is_of_team {
                 vec![("rules", "applied".to_owned())]

@@ -51,6 +51,8 @@ fn every_error_is_printed_with_its_place_line_and_help() {
     found.insert("TB-POL-199".to_owned());
     // These codes need several policies, or a cluster.
     found.extend(["TB-POL-121", "TB-POL-126", "TB-POL-127"].map(str::to_owned));
+    // These need a server's tools. The policy crate's tests have them.
+    found.extend(["TB-POL-094", "TB-POL-128", "TB-POL-129", "TB-POL-130"].map(str::to_owned));
     let all: BTreeSet<String> = codes().iter().map(|(code, _)| (*code).to_owned()).collect();
     assert_eq!(found, all);
 }

@@ -52,6 +52,7 @@ impl AdminApiError {
             Self::Capture(_) => ("TB-ADMIN-CAPTURE", S::BAD_REQUEST),
             Self::Day => ("TB-ADMIN-DAY", S::BAD_REQUEST),
             Self::Expires { .. } => ("TB-ADMIN-EXPIRES", S::BAD_REQUEST),
+            Self::Unmatched(_) => ("TB-ADMIN-UNMATCHED", S::UNPROCESSABLE_ENTITY),
             Self::Findings(_) => ("TB-ADMIN-POLICY", S::UNPROCESSABLE_ENTITY),
             Self::Full(_) => ("TB-ADMIN-FULL", S::INSUFFICIENT_STORAGE),
             Self::GrantNameTaken { .. } => ("TB-ADMIN-GRANT-TAKEN", S::CONFLICT),
@@ -74,7 +75,7 @@ impl AdminApiError {
             Self::NothingToPrune => ("TB-ADMIN-NOTHING-TO-PRUNE", S::NOT_FOUND),
             Self::NotHandedOver { .. } => ("TB-CLUSTER-NOT-HANDED-OVER", S::SERVICE_UNAVAILABLE),
             Self::Overlap { .. } => ("TB-ADMIN-OVERLAP", S::BAD_REQUEST),
-            Self::BindingCertificate(_) | Self::BindingNetwork(_) => {
+            Self::BindingCertificate(_) | Self::BindingNetwork(_) | Self::BindingEmpty => {
                 ("TB-ADMIN-BINDING", S::BAD_REQUEST)
             }
             Self::Arguments(_) => ("TB-ADMIN-ARGUMENTS", S::BAD_REQUEST),
@@ -233,6 +234,7 @@ impl IntoResponse for AdminApiError {
                 None
             },
             findings: if let Self::Findings(findings)
+            | Self::Unmatched(super::UnmatchedRule { findings, .. })
             | Self::Configuration(_, findings)
             | Self::SetValues(findings) = self
             {

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use tollbook_base::suggest::nearest;
 use tollbook_connect::connect::BridgeCause;
 use tollbook_connect::mcp_client::RequestRejection;
-use tollbook_mcp::reply;
+use tollbook_mcp::CallFate;
 use tollbook_verify::failure::CommandFailure;
 
 use crate::commands::{Exit, Failure, Output, out};
@@ -39,36 +39,29 @@ impl CallResultKind {
         CommandFailure::new(code, exit, message).into()
     }
 
-    fn of_tool_error(text: &str) -> Self {
-        match text.split_once(']').map(|(tag, _)| tag) {
-            Some("[APPROVAL NEEDED") => Self::Pending,
-            Some("[POLICY DENIED" | "[LOCKED") => Self::Denied,
-            // It ran, and only the withheld result could say whether it succeeded.
-            Some("[RESULT WITHHELD") => Self::MayHaveRun,
-            _ => Self::Failed,
+    /// Without the gateway's statement, an error is the server's own.
+    const fn of_fate(fate: Option<CallFate>) -> Self {
+        match fate {
+            None => Self::Failed,
+            Some(CallFate::Denied) => Self::Denied,
+            Some(CallFate::Pending) => Self::Pending,
+            Some(CallFate::Undecided | CallFate::NotSent) => Self::NotSent,
+            // Only the missing result could say whether a call that ran has succeeded.
+            Some(CallFate::MayHaveRun | CallFate::Ran) => Self::MayHaveRun,
         }
     }
 
     fn of(rejection: &RequestRejection) -> Self {
-        match (rejection.bridge_cause(), rejection.code) {
-            (Some(BridgeCause::NotSent), _)
-            | (None, reply::UNAVAILABLE | reply::TOO_MANY_REFUSALS) => Self::NotSent,
-            (None, reply::UPSTREAM) if rejection.message.contains("nothing was sent") => {
-                Self::NotSent
-            }
-            (Some(BridgeCause::Unauthenticated | BridgeCause::Status { status: 403 }), _) => {
+        match rejection.bridge_cause() {
+            None => Self::of_fate(rejection.fate()),
+            Some(BridgeCause::NotSent) => Self::NotSent,
+            Some(BridgeCause::Unauthenticated | BridgeCause::Status { status: 403 }) => {
                 Self::Unauthenticated
             }
-            (Some(BridgeCause::Status { status: 404 }), _) => Self::NotFound,
-            (Some(BridgeCause::Status { status: 400..500 }), _) => Self::Failed,
+            Some(BridgeCause::Status { status: 404 }) => Self::NotFound,
+            Some(BridgeCause::Status { status: 400..500 }) => Self::Failed,
             // A proxy's error says nothing about the call.
-            (Some(BridgeCause::Interrupted | BridgeCause::Status { .. }), _)
-            | (None, reply::OUTCOME_UNKNOWN | reply::UNANSWERED) => Self::MayHaveRun,
-            (None, reply::UPSTREAM) if rejection.message.contains("may have run") => {
-                Self::MayHaveRun
-            }
-            (None, reply::METHOD_DENIED) => Self::Denied,
-            (None, _) => Self::Failed,
+            Some(BridgeCause::Interrupted | BridgeCause::Status { .. }) => Self::MayHaveRun,
         }
     }
 }
@@ -129,7 +122,7 @@ pub(super) fn report(
     if !is_error {
         return printed.map(|()| Exit::Done);
     }
-    let end = CallResultKind::of_tool_error(&text);
+    let end = CallResultKind::of_fate(CallFate::stated_in(&result));
     if end != CallResultKind::Pending && !listed.contains(&tool) {
         text = format!("{text}\n`{tool}` is not listed; {}", other_tools(tool, listed));
     }
@@ -156,22 +149,5 @@ fn text_of(result: &Value) -> String {
     match (Vec::from_iter(parts.map(shown)), result.get("structuredContent")) {
         (texts, Some(structured)) if texts.is_empty() => format!("{structured:#}"),
         (texts, _) => texts.join("\n"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::CallResultKind;
-
-    #[test]
-    fn a_call_whose_result_is_withheld_has_not_failed() {
-        for (text, expected) in [
-            ("[RESULT WITHHELD] It has a secret.", CallResultKind::MayHaveRun),
-            ("[POLICY DENIED] Too much.", CallResultKind::Denied),
-            ("[APPROVAL NEEDED] Ask first.", CallResultKind::Pending),
-            ("No such file: [LOCKED]", CallResultKind::Failed),
-        ] {
-            assert_eq!(CallResultKind::of_tool_error(text), expected, "{text}");
-        }
     }
 }

@@ -9,9 +9,12 @@ use serde::Serialize;
 
 use tollbook_api::{Finding, Severity};
 use tollbook_audit::hex;
+use tollbook_authoring::fit;
+use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::text::plural;
-use tollbook_policy::{check_among, codes, load};
+use tollbook_policy::{FitTolerance, check_among, codes, load};
 
+use super::generated::read_tools;
 use super::{api_all, read_bytes};
 use crate::commands::{Exit, Failure, OutputForm, findings, note, out, sarif};
 
@@ -20,6 +23,12 @@ pub(in crate::commands) struct PolicyCheckArgs {
     /// Policy files, in JSON
     #[arg(required = true)]
     files: Vec<PathBuf>,
+    /// A server's `tools/list` result, to compare names and types with; repeatable
+    #[arg(long, value_name = "FILE")]
+    tools: Vec<PathBuf>,
+    /// Only warn of rules that name no listed tool or argument
+    #[arg(long)]
+    unlisted: bool,
     /// Also exit with 3 if there are warnings
     #[arg(long)]
     deny_warnings: bool,
@@ -42,12 +51,29 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
     // With a single file, the labels that other policies assign are unknown, so accept all.
     let labels = LazyCell::new(|| labels(&files));
     let check = |text| check_among(text, &|label| files.len() == 1 || labels.contains(label));
+    let lists: Vec<_> = asked.tools.iter().map(|it| read_tools(it)).collect::<Result<_, _>>()?;
+    let texts =
+        Vec::from_iter(lists.iter().map(|all| Vec::from_iter(all.iter().map(DescribedTool::text))));
+    let servers = Vec::from_iter(lists.iter().zip(&texts).map(|(tools, texts)| {
+        Vec::from_iter(tools.iter().zip(texts).map(|(tool, text)| (tool.name(), Some(&**text))))
+    }));
+    let tolerance = FitTolerance { active: None, accepts_unlisted: asked.unlisted };
     for (path, bytes) in asked.files.iter().zip(&files) {
         let file = path.display().to_string();
         // Invalid UTF-8 is shown as replacement characters.
         let text = String::from_utf8_lossy(bytes);
         let (digest, findings) = match str::from_utf8(bytes).map(check) {
-            Ok(Ok(policy)) => (Some(hex(&policy.digest())), api_all(policy.warnings())),
+            Ok(Ok(policy)) => {
+                let mut found = fit::compare(&text, &servers, tolerance);
+                // An error replaces the general warnings about the same name.
+                let refused =
+                    found.iter().filter(|it| it.severity == tollbook_policy::Severity::Error);
+                let refused = BTreeSet::from_iter(refused.map(|it| it.pointer.clone()));
+                let general = policy.warnings().iter().filter(|it| !refused.contains(&it.pointer));
+                found.extend(general.cloned());
+                found.sort_by_key(|finding| (finding.line, finding.column));
+                (refused.is_empty().then(|| hex(&policy.digest())), api_all(&found))
+            }
             Ok(Err(found)) => (None, api_all(&found)),
             Err(error) => (None, vec![no_utf8(bytes, error.valid_up_to())]),
         };

@@ -61,6 +61,9 @@ pub(in crate::commands) struct LearnArgs {
     /// The server's `tools/list` result [default: the accepted tools of --server]
     #[arg(long, value_name = "FILE")]
     tools: Option<PathBuf>,
+    /// Keep the rules of this active policy, and only narrow it
+    #[arg(long, value_name = "POLICY", conflicts_with_all = ["copy", "calls"])]
+    keep: Option<String>,
     #[command(flatten)]
     source: CallSourceArgs,
 }
@@ -99,6 +102,7 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     if asked.ask {
         learner.ask_for_unseen();
     }
+    let keeps = asked.keep.is_some();
     let gaps = match asked.calls.clone() {
         Some(path) => {
             learner.describe_server(None, server_tools(&asked.definitions(), None)?);
@@ -124,10 +128,18 @@ pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
     }
     gaps.explain();
     warn_of_open_recipients(&learned);
-    note(
-        "the policy labels results as `policy recommend` does, but has no rule that tests a \
-         label; before you replace a policy, compare the two with `tollbook policy diff`",
-    );
+    if let Some([minute, None]) = learned.tools.first().and_then(|tool| tool.limits) {
+        let (window, missing) = minute.map_or(("minute", "rate"), |_| ("day", "daily"));
+        warn(&format!(
+            "the calls span less than a {window}, so the policy has no {missing} limits"
+        ));
+    }
+    if !keeps {
+        note(
+            "the policy labels results as `policy recommend` does, but has no rule that tests a \
+             label; to keep the rules of an active policy, add `--keep POLICY`",
+        );
+    }
     if learned.left_out > 0 {
         let calls = plural(learned.left_out, "call");
         warn(&format!("the policy denies {calls} whose tool or method a policy cannot list"));
@@ -208,6 +220,12 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
         source: error.into(),
     })?;
     let mut source = CallSource::open(asked.copy, asked.source)?;
+    if let (Some(name), CallSource::Node(client)) = (&asked.keep, &source) {
+        let active: tollbook_api::Policy = client.get(&["policies", name])?;
+        let text = active.text.unwrap_or_default();
+        let document = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+        learner.keep_rules_of(document.map_err(|error| unusable(Path::new(name), &error))?);
+    }
     let tools = server_tools(&definitions, Some(&source))?;
     learner.describe_server(asked.server.clone(), tools);
     let mut query = CallQuery {
@@ -315,7 +333,9 @@ impl LogGaps {
 
 fn summary(learned: &LearnedPolicy) {
     let rows = learned.tools.iter().flat_map(|tool| {
-        let limits = tool.limits.map(|[minute, day]| format!("{minute} a minute, {day} a day"));
+        let limits = tool.limits.iter().flatten().zip(["minute", "day"]);
+        let limits = limits.filter_map(|(max, window)| Some(format!("{} a {window}", (*max)?)));
+        let limits = Some(Vec::from_iter(limits).join(", ")).filter(|text| !text.is_empty());
         let first = vec![
             cell(&tool.name),
             tool.calls.to_string(),

@@ -22,6 +22,7 @@ const RESULTS: [(&str, &str); 4] = [
 ];
 
 #[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(in crate::commands) struct ShadowArgs {
     /// Name of the active policy
     name: String,
@@ -35,6 +36,9 @@ pub(in crate::commands) struct ShadowArgs {
     #[arg(long, requires = "enforce", value_parser = digest)]
     #[arg(conflicts_with_all = ["remove", "show"])]
     digest: Option<String>,
+    /// Enforce it although its rules name tools or arguments that the server does not list
+    #[arg(long, requires = "enforce")]
+    unlisted: bool,
     /// Remove the shadow
     #[arg(long, group = "action")]
     remove: bool,
@@ -66,7 +70,8 @@ fn conflict(advice: String) -> Failure {
 
 pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     let ago = asked.since.as_deref().map(period).transpose()?.map(|(_, ago)| ago);
-    let (client, name) = (asked.node.client()?, &asked.name);
+    let client = asked.node.client()?.with_unlisted(asked.unlisted);
+    let name = &asked.name;
     let path = ["policies", name, "shadow"];
     if asked.remove {
         return print(&client.delete(&path)?, "removed the shadow of", output);

@@ -14,6 +14,7 @@ use tollbook_audit::hex;
 use tollbook_audit::namespaces::guardrail_in;
 use tollbook_policy::Guardrail;
 use tollbook_policy::check;
+use tollbook_policy::{FitTolerance, KnownTools, Policy, compare_with_tools};
 
 use self::cases::{Cases, Expect, TestCase, TestStep};
 use self::coverage::Coverage;
@@ -193,7 +194,7 @@ fn open_policy(path: &Path) -> Result<OfflineEvaluator, String> {
         let why = failure.source().map(ToString::to_string);
         format!("cannot read `{shown}`: {}", why.unwrap_or_default())
     })?;
-    match check(&text) {
+    match applicable(&text) {
         Ok(policy) => Ok(OfflineEvaluator::new(text, policy)),
         Err(found) => {
             for finding in api_all(&found) {
@@ -202,6 +203,14 @@ fn open_policy(path: &Path) -> Result<OfflineEvaluator, String> {
             Err(format!("`{shown}` has errors"))
         }
     }
+}
+
+/// Compiles a policy, unless `policy apply` would refuse it on any cluster.
+fn applicable(text: &str) -> Result<Policy, Vec<tollbook_policy::Finding>> {
+    let policy = check(text)?;
+    let mut refused = compare_with_tools(text, &KnownTools::default(), FitTolerance::default());
+    refused.retain(|finding| finding.severity == tollbook_policy::Severity::Error);
+    if refused.is_empty() { Ok(policy) } else { Err(refused) }
 }
 
 /// Counters start at zero and add up over the steps.

@@ -10,11 +10,11 @@ use tollbook_api::OnChange;
 use tollbook_audit::namespaces::guardrail_in;
 use tollbook_base::units::read_duration;
 use tollbook_policy::json::{Kind, Value};
-use tollbook_policy::{Delivery, ToolDefinition, load};
-use tollbook_policy::{Guardrail, Policy};
+use tollbook_policy::{Delivery, ToolDefinition};
+use tollbook_policy::{Guardrail, Policy, guardrail_fault};
 
 use super::super::coverage::Coverage;
-use super::super::{StepResult, open_policy};
+use super::super::{StepResult, applicable, open_policy};
 use super::{CaseReader, Expect, TestCase};
 use crate::commands::policy::call::CallEvaluation;
 
@@ -35,6 +35,14 @@ struct ScenarioState {
     servers: BTreeSet<String>,
     /// For each call's step number, the ID of the approval request that it created; empty if none.
     requests: BTreeMap<usize, String>,
+}
+
+/// What a policy is in a test file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PolicyRole {
+    Guardrail,
+    /// The tests must cover its rules.
+    Tested,
 }
 
 impl<'d> CaseReader<'d> {
@@ -124,7 +132,7 @@ impl<'d> CaseReader<'d> {
     pub(super) fn read_guardrails(&mut self, all: Value<'d>) -> Option<()> {
         let mut stage = ScenarioGateway::default();
         for (name, document) in self.members(all, "`guardrails`") {
-            let policy = Arc::new(self.policy(document, false)?.0);
+            let policy = Arc::new(self.policy(document, PolicyRole::Guardrail)?.0);
             let fits = stage.add_guardrail(&name, Arc::clone(&policy)) == Effect::Done;
             let fault = "there are too many guardrails, or this one's name is too long";
             self.or_error(fits.then_some(()), document, fault)?;
@@ -138,7 +146,7 @@ impl<'d> CaseReader<'d> {
     fn policy(
         &mut self,
         document: Value<'d>,
-        is_tested: bool,
+        role: PolicyRole,
     ) -> Option<(Policy, Option<PathBuf>)> {
         let Some(written) = document.as_str() else {
             let tell = |found: Vec<tollbook_policy::Finding>| {
@@ -147,19 +155,31 @@ impl<'d> CaseReader<'d> {
                     self.error(one.code, at, one.message, one.help);
                 }
             };
-            return Some((load(document.raw()).map_err(tell).ok()?, None));
+            let policy = applicable(document.raw()).map_err(tell).ok()?;
+            self.check_role(document, document.raw(), role)?;
+            return Some((policy, None));
         };
         let path = self.folder.join(&*written);
         let trial = open_policy(&path)
             .map_err(|why| self.error("TB-TEST-POLICY", document, why, None))
             .ok()?;
-        let path = is_tested.then(|| path.canonicalize().unwrap_or(path));
+        self.check_role(document, &trial.text, role)?;
+        let path = (role == PolicyRole::Tested).then(|| path.canonicalize().unwrap_or(path));
         if let Some(path) = &path {
             self.coverage
                 .entry(path.clone())
                 .or_insert_with(|| Coverage::new(written.into(), &trial.text, &trial.policy));
         }
         Some((trial.policy, path))
+    }
+
+    /// Refuses what `guardrail attach` would.
+    fn check_role(&mut self, document: Value<'d>, text: &str, role: PolicyRole) -> Option<()> {
+        let Some(why) = guardrail_fault(text).filter(|_why| role == PolicyRole::Guardrail) else {
+            return Some(());
+        };
+        self.error("TB-TEST-POLICY", document, format!("as a guardrail, this policy {why}"), None);
+        None
     }
 
     fn apply(
@@ -174,7 +194,7 @@ impl<'d> CaseReader<'d> {
             document,
             "a guardrail has this policy's name",
         )?;
-        let (policy, file) = self.policy(document, true)?;
+        let (policy, file) = self.policy(document, PolicyRole::Tested)?;
         let effect = story.stage.apply(&name, Arc::new(policy));
         story.policies.insert(name, file);
         Some(effect)
