@@ -176,7 +176,7 @@ test("a policy's automatic locks and budget are shown, and outlast a new rule", 
 });
 
 test("under two-person approval, a lock stays until its removal is approved", async () => {
-  await fixture.command("two-person loosens");
+  await fixture.command("two-person everything");
   await go(page, "locks");
   await submit(page, "Remove");
   await sees(page, "needs two-person approval");

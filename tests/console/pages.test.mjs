@@ -219,7 +219,7 @@ test("tools, calls and changes are decided on the page, but none of one's own", 
   await sees(page, "Request approved");
   assert.match(await fixture.call("close_account", { customer: 1 }), /Done/);
   await go(page, "settings");
-  await submit(page, buttonAt(page, "Two-person approval", "Change"), { Mode: "loosens" });
+  await submit(page, buttonAt(page, "Two-person approval", "Change"), { Mode: "everything" });
   await sees(page, "Setting saved");
   await go(page, "policies?name=refunds&view=edit");
   await draft.fill(POLICY);

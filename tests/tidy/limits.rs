@@ -27,6 +27,7 @@ const ROWS: &[(&str, &str)] = &[
     ("Held calls", "waiting/WAITING_MAX waiting/WAITING_PER_GRANT"),
     ("Sessions of hooks", "HOOK_FACTS_PER_HOLDER commands/HOOK_FACTS 30*HOOK_CALL_US"),
     ("Hook calls that", "HOOK_FACTS_PER_HOLDER limits/SETTLED"),
+    ("Remembered", "commands/REMOVALS"),
     ("Teams", "commands/TEAMS FURTHER_ROLES MOVED_OBJECTS"),
     ("Guardrails", "- - - GUARDRAIL_SCOPES"),
     ("Changes pending", "commands/CHANGES TEAM_CHANGES"),

@@ -28,8 +28,8 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
             ("export/src/notifications.rs", 1),
             ("gate/src/system_limits.rs", 1),
             ("gate/src/tool_poll.rs", 1),
-            ("control/src/doctor/users.rs", 1),
-            ("control/src/inherited.rs", 1),
+            ("control/src/doctor/users.rs", 3),
+            ("control/src/inherited.rs", 2),
             ("control/src/monitoring/metrics.rs", 1),
             ("control/src/stdio_homes.rs", 1),
             ("control/src/vault/rotate.rs", 2),
@@ -68,6 +68,8 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
     (
         "Commands that concern the whole cluster",
         &[
+            ("state/src/access/isolation.rs", 1),
+            ("state/src/access/removals.rs", 1),
             ("state/src/approvals/outdated.rs", 4),
             ("state/src/audit/evidence.rs", 2),
             ("state/src/servers/credentials.rs", 2),

@@ -117,6 +117,7 @@ fn call(
 
 fn grant(at: &AdminClient, name: String) -> Result<GrantAccess, HarnessError> {
     let new = GrantNew {
+        isolated: false,
         issuer: None,
         binding: None,
         collect: false,

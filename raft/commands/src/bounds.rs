@@ -83,6 +83,7 @@ bounds! {
     OwnerLabels: limits::OWNER_LABELS, "labels of one owner";
     OwnersWithSums: limits::GRANTS, "users with label counters", before RELEASE_1_2 1 << 18;
     Policies: limits::POLICIES, "policies";
+    Removals: limits::REMOVALS, "remembered removals";
     Requests: limits::REQUESTS, "approval requests", before RELEASE_1_2 1 << 15;
     RequestsBytes: limits::REQUESTS_BYTES, "bytes of approval requests",
         before RELEASE_1_2 64 << 20;
@@ -109,7 +110,10 @@ impl Bound {
     /// Whether a newcomer always displaces the oldest entry, so that nobody is refused.
     #[must_use]
     pub const fn displaces(self) -> bool {
-        matches!(self, Self::Handles | Self::HookFacts | Self::Rounds | Self::Settled)
+        matches!(
+            self,
+            Self::Handles | Self::HookFacts | Self::Removals | Self::Rounds | Self::Settled
+        )
     }
 
     /// Whether operators are warned before the limit. A table that displaces is full in ordinary

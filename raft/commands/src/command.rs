@@ -4,6 +4,7 @@
 //! Encoded with postcard behind a version byte (`codec.rs`). The order of variants and fields is
 //! the format: append variants, never reorder; a changed variant is a new one.
 
+mod access;
 mod admin;
 mod calls;
 mod capture;
@@ -49,6 +50,9 @@ use serde::{Deserialize, Serialize};
 /// Microseconds since the Unix epoch.
 pub use tollbook_audit::Micros;
 
+pub use access::{
+    AccessCommand, AccessRecord, AccessRemoval, RemovedAccess, TeamCapture, TeamReach,
+};
 pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
 pub use calls::{
     Cause, Charge, CountedDenials, Decision, Element, Intent, IntentFrom, List, Outcome,
@@ -551,6 +555,14 @@ pub enum Command {
     Recovery(Box<RecoveryCommand>),
     /// Like `Refused`, for denied calls beyond their grant's budget.
     DenialsCounted(Vec<CountedDenials>),
+    /// See [`AccessCommand`].
+    Reach(Box<AccessCommand>),
+}
+
+impl From<AccessCommand> for Command {
+    fn from(command: AccessCommand) -> Self {
+        Self::Reach(Box::new(command))
+    }
 }
 
 impl From<RecoveryCommand> for Command {
@@ -699,12 +711,15 @@ impl Command {
             Self::HookPut(..) => HOOKS,
             Self::Connections(_) | Self::SoftwareSeen(_) | Self::SoftwareRestore(_) => SANDBOX,
             Self::Scim(command) => command.version(),
-            Self::RefusedWorkloads(_)
-            | Self::GrantPutWith(..)
-            | Self::Check(_)
-            | Self::MarksRestore { .. } => RELEASE_1_1,
+            Self::GrantPutWith(_, options) => {
+                options.iter().map(GrantOption::version).fold(RELEASE_1_1, u16::max)
+            }
+            Self::RefusedWorkloads(_) | Self::Check(_) | Self::MarksRestore { .. } => RELEASE_1_1,
             Self::ProcessRestart { .. } => RELEASE_1_2,
-            Self::ServerKeysMove(..) | Self::Recovery(_) | Self::DenialsCounted(_) => RELEASE_2_0,
+            Self::ServerKeysMove(..)
+            | Self::Recovery(_)
+            | Self::DenialsCounted(_)
+            | Self::Reach(_) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -61,6 +61,8 @@ pub enum Rejection {
     /// A command before the genesis command.
     #[error("the audit log is not initialized yet")]
     NoGenesis,
+    #[error("the user was offboarded; run `tollbook user allow` before giving them access again")]
+    Offboarded,
     /// A server would get credentials over plain HTTP, and its definition does not allow that.
     #[error("the server would get its credentials over plain HTTP; use `https`, or `--plain-http`")]
     PlainHttp,

@@ -420,3 +420,6 @@ pub const MARKS_PUT: usize = 1000;
 pub const CHECKS: usize = 32;
 /// Bytes of one check's settings, with its CAs.
 pub const CHECK_BYTES: usize = 64 << 10;
+
+/// Remembered removals that no configuration file is known to name. A new one displaces the oldest.
+pub const REMOVALS: usize = 1 << 18;

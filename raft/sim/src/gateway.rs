@@ -454,6 +454,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::ProcessRestart { .. } => "process_restart",
         Command::ServerKeysMove(..) => "server_keys_move",
         Command::Recovery(_) => "recovery",
+        Command::Reach(_) => "reach",
         Command::MarksRestore { .. } => "marks_restore",
         Command::GrantRevoke { .. } => "grant_revoke",
         Command::Intent(_) => "intent",

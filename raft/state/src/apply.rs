@@ -181,6 +181,9 @@ impl State {
             Command::Recovery(command) => {
                 self.recovery_command(entry, *command).unwrap_or_else(identity)
             }
+            Command::Reach(command) => {
+                self.access_command(entry, *command).unwrap_or_else(identity)
+            }
             Command::PolicyPut(put) => self.policy_put(entry, put),
             Command::Admin(command) => self.admin_command(entry, *command),
             Command::Export(command) => self.export_command(entry, *command),
@@ -225,7 +228,7 @@ impl State {
                 self.end_access(entry, &actor, grant)
             }
             Command::GrantRevoke { actor, grant, expected } => {
-                self.grant_revoke(entry, &actor, grant, expected)
+                self.revoke_by_command(entry, &actor, grant, expected)
             }
             Command::IntentWith(asked, fields) => {
                 self.intent(entry, by, &IntentParts::new(asked, fields))

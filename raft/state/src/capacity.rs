@@ -106,6 +106,7 @@ impl State {
             Bound::OwnerLabels => self.highest_label_count(),
             Bound::OwnersWithSums => self.tools.sums.len(),
             Bound::Policies => self.policies.len(),
+            Bound::Removals => self.access.evictable.len(),
             Bound::Requests => self.tools.requests.len(),
             Bound::RequestsBytes => self.tools.request_bytes,
             Bound::Rounds => self.rounds.len(),

@@ -207,6 +207,13 @@ pub enum ApprovalFailure {
     /// The request's rules name other approvers.
     #[error("the rule names other approvers; `tollbook approval show` says who can approve")]
     NotNamed,
+    #[error("a central guardrail asks for this approval; ask a central approver")]
+    CentralRule,
+    #[error(
+        "you cannot lift a lock on yourself; ask another administrator, or use a node's \
+         `admin.token`"
+    )]
+    OwnLock,
     /// The approver owns the grant.
     #[error("you cannot decide on your own calls or label counters; ask another approver")]
     Owner,
@@ -218,8 +225,8 @@ pub enum ApprovalFailure {
     Locked,
     /// The approver, the change's author or the call's owner is suspended.
     #[error(
-        "the identity provider has deactivated a user whom this request involves; see \
-         `tollbook user list`"
+        "a user whom this request involves is locked, or deactivated at the identity provider; see \
+         `tollbook lock list` and `tollbook user list`"
     )]
     Suspended,
     /// An approver has already rejected the request.
@@ -230,8 +237,8 @@ pub enum ApprovalFailure {
     Twice,
     /// See [`crate::ApprovalStatus::Void`].
     #[error(
-        "the request is void: its policy, tool or grant has changed, newer requests have displaced \
-         it, or its arguments were erased; the next attempt is evaluated again"
+        "the request is void, and the next attempt is evaluated again; `tollbook approval show` \
+         says why"
     )]
     Void,
 }

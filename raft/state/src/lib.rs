@@ -10,6 +10,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+mod access;
 mod apply;
 mod apply_helpers;
 mod approvals;
@@ -51,6 +52,7 @@ use alloc::vec::Vec;
 pub use self::calls::inputs::groups_digest;
 pub use tollbook_commands::{codec, command, errors, limits};
 
+pub use self::access::policy_needs::needed_capture;
 pub use self::approvals::objects::{NamedObject, policies_in};
 pub use self::approvals::trial::{ChangeTrial, TrialStep};
 pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
@@ -76,6 +78,7 @@ pub use self::teams::check::is_name_of_team;
 pub use self::teams::guardrails::StoredStack;
 pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
 pub use self::topics::{Changed, Topic};
+pub use self::users::groups::{UNKNOWN_GROUPS, is_unknown_claim};
 pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
 pub use self::users::token_access::AccessOffer;
 pub use self::watch::AccessBasis;
@@ -200,6 +203,7 @@ pub struct State {
     scim: scim::table::ScimTables,
     denials: StateTable<GrantId, locks::denials::DenialCounts>,
     log_key_changes: Vec<LogKeyChange>,
+    access: access::table::AccessTables,
     recovery: cluster::recovery::RecoveryRow,
     teams: teams::table::TeamTables,
     marks: marks::MarkTable,

@@ -217,6 +217,7 @@ impl State {
                 .map(|key| codec::encode(&DayKeyRow { grant: *grant, day: *day, key: *key })),
             Row::Grant(id) => self.grants.get(id).map(Grant::to_row),
             Row::Team(row) => encoded(self.teams.get(row).as_ref()),
+            Row::Access(row) => encoded(self.access.get(row).as_ref()),
             Row::Mark(id) => encoded(self.marks.get(id)),
             Row::Check(name) => encoded(self.checks.get(name)),
             Row::Gs(id) => self.gs.get(id).map(|gs| gs_row(*id, *gs)),
@@ -376,6 +377,7 @@ impl State {
             .chain(self.checks.keys().cloned().map(Row::Check))
             .chain(self.managed_rows())
             .chain(self.recovery.stored().map(|_| Row::Recovery))
+            .chain(self.access.rows().map(Row::from))
     }
 
     /// Loads one row and returns its identity.
@@ -521,6 +523,7 @@ impl State {
                 self.evicted = Some(row.decode()?);
                 Row::Evicted
             }
+            Some(rows::ACCESS) => self.access.insert(row.decode()?),
             Some(rows::MARK) => self.marks.insert(row.decode()?),
             Some(rows::CHECK) => {
                 let check: crate::ExternalCheck = row.decode()?;

@@ -1,6 +1,7 @@
-//! Locks, which stop calls at admission and change nothing else.
+//! Locks, which stop calls at admission and change no other object.
 
 pub(crate) mod denials;
+mod own;
 pub(crate) mod table;
 
 use alloc::format;
@@ -20,7 +21,7 @@ use crate::command::TeamObject;
 use crate::command::{
     GrantId, LockCommand, LockId, LockSource, LockTarget, LockTerms, Micros, ServerId,
 };
-use crate::effects::{Bound, CommandResult};
+use crate::effects::{ApprovalFailure, Bound, CommandResult};
 use crate::rows::Row;
 use crate::{GATEWAY_ACTOR, State, limits};
 
@@ -55,13 +56,31 @@ impl State {
         if !self.has_locks() {
             return None;
         }
-        let request = table::LockedRequest {
+        self.locks.matching(&self.locked_request(server, grant, tool), now).next()
+    }
+
+    /// Whether a lock on the grant or its user stops its requests to `server`, and not only one on
+    /// that server or on everything.
+    #[must_use]
+    pub fn is_caller_locked(&self, server: ServerId, grant: &GrantId, now: Micros) -> bool {
+        let names_caller =
+            |it: &StoredLock| it.terms.target.user.is_some() || it.terms.target.grant.is_some();
+        let request = || self.locked_request(server, Some(grant), None);
+        self.has_locks() && self.locks.matching(&request(), now).any(names_caller)
+    }
+
+    fn locked_request<'t>(
+        &self,
+        server: ServerId,
+        grant: Option<&GrantId>,
+        tool: Option<&'t str>,
+    ) -> table::LockedRequest<'t> {
+        table::LockedRequest {
             server,
             tool,
             user: grant.and_then(|grant| self.grant_history(grant)?.user),
             grants: [grant.copied(), grant.and_then(|grant| Some(self.parent_of(grant)?.id))],
-        };
-        self.locks.matching(&request, now)
+        }
     }
 
     /// The names of a target's server, user and grant. An object that is gone is named by its ID.
@@ -93,6 +112,9 @@ impl State {
         entry: &mut Entry,
         command: LockCommand,
     ) -> CommandStepResult {
+        if self.lifts_own_lock(&command) {
+            return Err(CommandResult::NotDecided(ApprovalFailure::OwnLock));
+        }
         match command {
             LockCommand::Add { actor, terms } => self.lock_add(entry, &actor, terms, entry.t),
             LockCommand::Restore { actor, terms, placed } => {

@@ -77,6 +77,7 @@
 //! | `*` | [`Mark`](crate::command::Mark) | call id, hash |
 //! | `?` | [`ExternalCheck`](crate::ExternalCheck) | name |
 //! | `$` | an object from configuration files, and their source | `KIND/NAME` |
+//! | `-` | [`AccessRecord`](crate::command::AccessRecord) | an encoded `ReachRow` |
 
 pub(crate) mod console;
 mod groups;
@@ -90,15 +91,15 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::groups::{KnownRow, ScimRow, TeamRow};
+pub(crate) use self::groups::{KnownRow, ReachRow, ScimRow, SenderRow, TeamRow};
 use self::oauth::OAuthRow;
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::codec::{CodecError, decode, encode, encode_after};
 use crate::command::GrantOption;
 use crate::command::{
     CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, LimitRow,
-    LockId, Micros, PolicyDigest, RuleRow, ServerId, SignInId, TokenHash, Upstream, UsedProof,
-    UserId, ValueHash, VaultId, WrappedDataKey,
+    LockId, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, UserId, ValueHash,
+    VaultId, WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -621,28 +622,7 @@ pub(crate) enum Row {
     Check(String),
     Managed(String),
     Recovery,
-}
-
-/// A row about the senders of tokens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SenderRow {
-    Binding(GrantId),
-    Key(SignInId),
-    Proof(UsedProof),
-    Assertion(SignInId),
-}
-
-impl SenderRow {
-    fn key(self) -> Vec<u8> {
-        match self {
-            Self::Binding(grant) => joined(b'b', &grant.0),
-            Self::Key(id) => joined(b'k', &id.0),
-            Self::Assertion(id) => joined(b'a', &id.0),
-            Self::Proof(UsedProof { until, hash }) => {
-                joined(b'p', &[&until.0.to_be_bytes()[..], &hash].concat())
-            }
-        }
-    }
+    Access(Box<ReachRow>),
 }
 
 pub(crate) const ROUND: u8 = b'a';
@@ -698,6 +678,7 @@ pub(crate) const TEAM: u8 = b'#';
 pub(crate) const MARK: u8 = b'*';
 pub(crate) const CHECK: u8 = b'?';
 pub(crate) const MANAGED: u8 = b'$';
+pub(crate) const ACCESS: u8 = b'-';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -776,6 +757,7 @@ impl Row {
             Self::Mark(id) => [&[MARK][..], &id.0.0, &id.1.0].concat(),
             Self::Check(name) => joined(CHECK, name.as_bytes()),
             Self::Managed(object) => joined(MANAGED, object.as_bytes()),
+            Self::Access(row) => joined(ACCESS, &encode(row)),
         }
     }
 }

@@ -14,12 +14,13 @@ use alloc::vec::Vec;
 
 use tollbook_audit::actions::{AdminAction, ObjectKind};
 
+use crate::access::RESTORE_ACTOR;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::BaselineObject;
 use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
-use crate::command::{Command, GrantId, ScimCommand, ScimRecord, ScimSetting, ScimUser};
+use crate::command::{Command, GrantId, ScimCommand, ScimId, ScimRecord, ScimSetting, ScimUser};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::{State, UserKey, limits};
 
@@ -41,31 +42,25 @@ impl State {
         !self.scim.suspended.is_empty() && owner().is_some_and(|owner| self.is_suspended(owner))
     }
 
-    /// The user's present groups, as grant rules and policies see them; `None` if they are unknown.
-    /// Rules that give admin roles must not use them.
-    #[must_use]
-    pub fn groups_of(&self, owner: &str) -> Option<Vec<String>> {
-        self.provisioned_groups(owner).or_else(|| {
-            let user = self.sso_user(owner).filter(|user| !user.removed)?;
-            let rules = self.oauth.access.as_ref();
-            let has_claim = rules.is_none_or(|rules| rules.has_groups_claim());
-            // An ID-JAG without groups can create a user whom the provider never confirms.
-            let is_known = user.confirmed.0 != 0 || !user.groups.is_empty();
-            (has_claim && is_known).then(|| user.groups.clone())
-        })
-    }
-
     /// The mapped names of the user's SCIM groups, in order. `None` if the user is not provisioned,
     /// or if SCIM is off or maps no group.
     #[must_use]
     pub fn provisioned_groups(&self, owner: &str) -> Option<Vec<String>> {
+        Some(self.mapped_groups_of(self.provisioned_user(owner)?).into_iter().collect())
+    }
+
+    /// `None` if SCIM is off or maps no group.
+    pub(crate) fn provisioned_user(&self, owner: &str) -> Option<ScimId> {
         if self.scim.mapping.is_empty() {
             return None;
         }
-        let groups = self.scim.groups_with(self.scim_user_for(owner)?.id);
-        let groups = groups.filter_map(|id| self.scim_group(id));
+        Some(self.scim_user_for(owner)?.id)
+    }
+
+    pub(crate) fn mapped_groups_of(&self, user: ScimId) -> BTreeSet<String> {
+        let groups = self.scim.groups_with(user).filter_map(|id| self.scim_group(id));
         let names = groups.filter_map(|it| self.scim.mapping.get(&UserKey::of(&it.display_name)));
-        Some(BTreeSet::from_iter(names).into_iter().cloned().collect())
+        names.cloned().collect()
     }
 
     /// The SCIM setting; `None` if it was never changed.
@@ -151,10 +146,16 @@ impl State {
     fn restore_scim_record(&mut self, entry: &mut Entry, record: ScimRecord) {
         match record {
             ScimRecord::Setting(setting) => {
-                self.store_scim_setting(entry, "restore", AdminAction::ScimSet, setting);
+                self.store_scim_setting(entry, RESTORE_ACTOR, AdminAction::ScimSet, setting);
             }
             ScimRecord::User(user @ ScimUser { id, .. }) => {
-                self.store_scim_user(entry, "restore", AdminAction::ScimUserPut, id, Some(user));
+                self.store_scim_user(
+                    entry,
+                    RESTORE_ACTOR,
+                    AdminAction::ScimUserPut,
+                    id,
+                    Some(user),
+                );
             }
             ScimRecord::Group(_) | ScimRecord::Member(..) | ScimRecord::Refusals(_) => {
                 entry.touch(self.scim.insert(record));

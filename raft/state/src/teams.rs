@@ -29,7 +29,7 @@ use crate::audit::text;
 use crate::command::{Command, GuardrailScope, RELEASE_1_2, ServerId, TeamCommand, TeamObject};
 use crate::effects::Bound;
 use crate::errors::TeamFault;
-use crate::rows::TeamRow;
+use crate::rows::{ReachRow, TeamRow};
 use crate::{CommandResult, Grant, Rejection, State, limits};
 
 impl From<TeamFault> for CommandResult {
@@ -284,6 +284,7 @@ impl State {
         if self.version() >= RELEASE_1_2 {
             self.retire_namespace(entry, &name);
         }
+        self.access.remove(entry, ReachRow::TeamReach(name.clone()));
         self.teams.remove(entry, TeamRow::Team(name));
         Ok(DONE)
     }
@@ -380,11 +381,12 @@ impl State {
         }
     }
 
-    fn team_fields(&self, name: &str) -> DescribedFields {
+    pub(crate) fn team_fields(&self, name: &str) -> DescribedFields {
         self.teams.descriptions.get(name).map_or_else(Vec::new, |description| {
             let mut fields =
                 Vec::from([("name", name.into()), ("description", description.clone())]);
             fields.extend(self.teams.namespaces.get(name).map(|it| ("namespace", it.clone())));
+            fields.extend(self.team_reach_fields(name));
             fields
         })
     }

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 
 use crate::audit::entry::{Entry, EntryMeta};
 use crate::command::{
-    CaptureSetting, CredentialPut, RELEASE_2_0, ReachOrigin, ServerId, ServerOption, ServerPut,
-    TeamObject, Upstream,
+    AccessRecord, CaptureSetting, CredentialPut, ProposedChange, RELEASE_2_0, ReachOrigin,
+    ServerId, ServerOption, ServerPut, TeamObject, TokenHash, Upstream,
 };
 use crate::effects::CommandResult;
 use crate::{GATEWAY_ACTOR, State};
@@ -46,6 +46,25 @@ impl State {
             let raised = CaptureSetting { limit_bytes: CaptureSetting::REQUEST_LIMIT, ..capture };
             self.store_capture(entry, GATEWAY_ACTOR, raised);
         }
+        self.remember_former_revocations(entry);
+        self.inherit_isolation(entry);
+        self.inherit_team_reach(entry);
+        self.leave_former_two_person_mode(entry);
+    }
+
+    /// Under the former modes, an administrator saw the token of each role that they assigned.
+    fn leave_former_two_person_mode(&mut self, entry: &mut Entry) {
+        let mode = self.two_person();
+        if mode == mode.current() {
+            return;
+        }
+        let assigned = self.staff().filter(|role| !self.is_sso_role(&role.user));
+        let tokens = assigned.map(|role| role.token).filter(TokenHash::is_usable);
+        for token in Vec::from_iter(tokens) {
+            entry.touch(self.access.insert(AccessRecord::SeenToken(token)));
+        }
+        let change = ProposedChange::Setting(GATEWAY_ACTOR.into(), mode.current());
+        drop(self.make_change(entry, change, None, 0));
     }
 
     /// Whether a server's credentials would cross the network unencrypted, although its definition

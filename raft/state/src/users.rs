@@ -3,6 +3,7 @@
 mod access_requests;
 mod asserted;
 pub(crate) mod directory;
+pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod names;
 pub(crate) mod rename;

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::command::{GrantId, GuardrailScope, LockId, Micros, SignInId, TeamObject};
 use crate::rows::oauth::{OAuthRow, PROVIDER_TOKENS};
 use crate::rows::tools::ToolRow;
-use crate::rows::{Row, ScimRow, SenderRow, TeamRow};
+use crate::rows::{ReachRow, Row, ScimRow, SenderRow, TeamRow};
 use crate::topics::{Changed, Topic};
 use crate::{State, UserKey};
 
@@ -79,6 +79,10 @@ impl State {
             | Row::GrantHistory(id)
             | Row::Parts(id)
             | Row::Sender(SenderRow::Binding(id)) => self.add_grant_topics(*id, changed),
+            // The removal of a membership comes with a SCIM row, which has its topic.
+            Row::Access(row) => {
+                changed.extend(matches!(**row, ReachRow::TeamReach(_)).then_some(Topic::SsoAccess));
+            }
             Row::Issuer(_) => changed.insert(Topic::All),
             Row::Lock(id) => self.add_lock_topics(*id, changed),
             Row::OAuth(OAuthRow::Connector(id)) => changed.insert(Topic::Server(*id)),
@@ -187,7 +191,7 @@ impl State {
                 }
             }
             ScimRow::Member(_, user) => changed.insert(Topic::ScimUser(*user)),
-            // A group's row changes with each of its members. A rename adds its own topic.
+            // A group's row changes with each of its members. Any other change adds its own topic.
             ScimRow::Group(_) | ScimRow::Refusals => {}
         }
     }

@@ -96,9 +96,9 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
     fixture.run(&format!("policy apply missing {file} --shadow"), 6);
     agent.call("a", &json!({"n": 9}));
     let (_, bob) = fixture.user("bob", "approver");
-    fixture.user("cat", "approver");
-    fixture.run("two-person always", 0);
+    let (_, cat) = fixture.user("cat", "administrator");
     fixture.run(&format!("policy apply s {file} --shadow"), 0);
+    fixture.run("two-person everything", 0);
     let size = Records::open(&fixture.nodes[0].dir, 0).unwrap().count();
     for (at, name) in ["a"; 10].into_iter().chain(["b"; 3]).enumerate() {
         assert_has(&agent.at(&fixture.nodes[at % 3]).call(name, &json!({"n": at})), "ran");
@@ -121,7 +121,7 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
     assert_eq!((&report["unchanged"], &report["not_evaluated"]), (&json!(9), &json!(0)));
     assert_has(&fixture.run("policy shadow s", 0), "/tools/b/limits/b");
 
-    let said = fixture.run("policy shadow s --enforce", 75);
+    let said = fixture.run(&format!("policy shadow s --enforce {cat}"), 75);
     assert_has(&agent.call("a", &json!({"n": 9})), "ran");
     fixture.run(&format!("approval approve {} {bob}", said.lines().next().unwrap()), 0);
     assert_has(&agent.call("a", &json!({"n": 9})), "[POLICY DENIED]");

@@ -34,7 +34,7 @@ fn populated() -> ClusterFixture {
     fixture.user("cat", "approver");
     fixture.user("dan", "administrator");
     fixture.run("audit capture all --retention 30d", 0);
-    fixture.run("two-person loosens", 0);
+    fixture.run("two-person everything", 0);
     fixture
 }
 
@@ -188,7 +188,7 @@ fn a_plan_that_leaves_too_few_approvers_is_refused_and_one_warns_of_an_expiring_
     let fixture = ClusterFixture::of(1, "");
     fixture.user("bob", "approver --expires 3d");
     fixture.user("cat", "approver");
-    fixture.run("two-person always", 0);
+    fixture.run("two-person everything", 0);
     for roles in ["{}", "{bob: {role: approver}, cat: {role: approver, expires: 2020-01-01}}"] {
         let file = fixture.file("c.yaml", &format!("{OPEN}roles: {roles}"));
         assert_has(&fixture.run(&format!("plan {file} --prune"), 2), "at least two approvers");

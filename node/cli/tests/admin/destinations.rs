@@ -195,7 +195,7 @@ fn each_kind_of_notification_is_sent_once_without_arguments() {
     for approver in ["bob", "cat"] {
         fixture.user(approver, "approver");
     }
-    fixture.run("two-person always", 0);
+    fixture.run("two-person everything", 0);
     fixture.run("two-person never --break-glass Outage", 0);
     assert_eq!(hook.find(|one| one["type"] == "break_glass.used")["data"]["reason"], "Outage");
     let ids = || {
@@ -295,7 +295,7 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
     });
     let file = fixture.file("all.json", &wanted);
     let plan = fixture.run(&format!("apply {file}"), 0);
-    assert_has(&plan, "+ destination siem  (widens access)");
+    assert_has(&plan, "+ destination siem\n");
     assert_has(&plan, "forever -> 365d");
     assert_eq!(fixture.json(&format!("plan {file}"))["changes"], json!([]));
     let exported = fixture.run("export", 0);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_kit::{Node, policy, text};
+use tollbook_kit::{Node, assert_has, policy, text};
 
 use crate::tools::fixture::ClusterFixture;
 
@@ -130,20 +130,20 @@ fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
 }
 
 #[test]
-fn a_grant_without_a_user_gets_a_warning_if_its_policy_tests_labels() {
+fn a_grant_needs_a_user_or_isolation_if_its_policy_uses_labels() {
     let fixture = ClusterFixture::of(1, "");
-    fixture.server("s", &[]);
+    fixture.server("s", &[json!([])]);
     let seen = json!({"path": "seen.mail", "op": "gte", "value": 1});
     let send = json!({"deny_if": [{"conditions": [seen]}]});
     let tools = json!({"read": {"labels": ["mail"]}, "send": send});
     fixture.apply("labels", &tools);
     fixture.apply("open", &json!({}));
-    for (words, warns) in [
-        ("a --policy labels", true),
-        ("b --policy labels --user ann", false),
-        ("c --policy open", false),
-    ] {
-        let said = fixture.run(&format!("grant create {words} --server s"), 0);
-        assert_eq!(said.contains("tests data labels"), warns, "{said}");
+    let refused = fixture.run("grant create a --policy labels --server s", 2);
+    assert_has(&refused, "TB-ADMIN-NEEDS-USER");
+    for words in ["a --policy labels --isolated", "b --policy labels --user ann", "c --policy open"]
+    {
+        fixture.run(&format!("grant create {words} --server s"), 0);
     }
+    assert_has(&fixture.run("grant set c --policy labels", 2), "TB-ADMIN-NEEDS-USER");
+    assert_has(&fixture.run("grant set a --isolated=false", 2), "TB-ADMIN-NEEDS-USER");
 }

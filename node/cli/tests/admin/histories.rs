@@ -10,6 +10,8 @@ mod calls;
 mod cluster;
 mod generator;
 mod inventory;
+mod lasting;
+mod partial;
 mod prediction;
 mod restores;
 mod runner;
@@ -67,6 +69,11 @@ fn every_route_that_changes_something_has_a_generator_or_a_reason() {
 #[test]
 fn no_history_in_process_widens_access_or_loses_a_restriction() {
     check(Deployment::InProcess, 400, 600);
+}
+
+#[test]
+fn no_history_with_default_settings_loses_a_restriction() {
+    check(Deployment::Defaults, 400, 300);
 }
 
 #[test]

@@ -30,12 +30,18 @@ fn key(number: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[number; 32]).unwrap()
 }
 
-fn jwks(numbers: &[u8]) -> Value {
+pub(crate) fn jwks(numbers: &[u8]) -> Value {
     let jwk = |number: &u8| {
         let x = encoded(key(*number).public_key());
         json!({"kty": "OKP", "crv": "Ed25519", "kid": number.to_string(), "x": x})
     };
     json!({"keys": Vec::from_iter(numbers.iter().map(jwk))})
+}
+
+pub(crate) fn signed(signer: u8, header: &Value, claims: &Value) -> String {
+    let [header, claims] = [header, claims].map(|part| encoded(part.to_string()));
+    let message = format!("{header}.{claims}");
+    format!("{message}.{}", encoded(key(signer).sign(message.as_bytes())))
 }
 
 fn now() -> u64 {
@@ -95,9 +101,7 @@ impl Workload {
             "iss": self.issuer, "aud": ["other", "tollbook"], "sub": SUBJECT,
             "iat": now(), "exp": now() + 600, "run": {"protected": true},
         });
-        let [header, claims] = [header, with(valid, claims)].map(|part| encoded(part.to_string()));
-        let message = format!("{header}.{claims}");
-        format!("{message}.{}", encoded(key(signer).sign(message.as_bytes())))
+        signed(signer, &header, &with(valid, claims))
     }
 
     fn jwt(&self, signer: u8) -> String {

@@ -16,7 +16,7 @@ use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
     CallId, CaptureLevel, Captured, Ciphertext, EVIDENCE, GrantId, NotCaptured, PAYLOADS,
-    PlaintextArgument, RELEASE_2_0,
+    PlaintextArgument, RELEASE_2_0, TeamCapture,
 };
 use tollbook_state::{State, StoredDayKey};
 
@@ -79,6 +79,8 @@ struct CapturePlan {
     /// Only `replay.retention` requires the capture, so the call proceeds without the payload
     /// secret.
     is_for_replay: bool,
+    /// How much less than the cluster's setting the policy may capture.
+    allowed: TeamCapture,
 }
 
 /// The data that an intent records about a call's arguments.
@@ -90,6 +92,8 @@ pub(crate) struct ArgumentEvidence {
     pub(crate) denial: Option<NotCaptured>,
     /// Whether the payload counts against the grant's budget if the call is denied.
     pub(crate) counts_if_denied: bool,
+    /// Whether the policy may not lower that budget, because it is a team's.
+    pub(crate) keeps_default_budget: bool,
     /// Whether it counts against the grant's budget for large payloads otherwise.
     pub(crate) is_large: bool,
 }
@@ -156,7 +160,7 @@ impl Committers {
     ) -> Result<Option<Committer>, Refusal> {
         let day = day_of(&call);
         let found = self.replica.read(|state| {
-            let plan = self.plan(state, wanted);
+            let plan = self.plan(state, grant, wanted);
             let commits = wanted.commits || plan.level > CaptureLevel::None;
             (commits && state.version() >= EVIDENCE)
                 .then(|| (plan, state.day_key(&grant, day), state.payload_generation()))
@@ -206,8 +210,13 @@ impl Committers {
         }))
     }
 
-    fn plan(&self, state: &State, wanted: &WantedEvidence) -> CapturePlan {
-        let (setting, rule) = (state.capture(), wanted.rule);
+    fn plan(&self, state: &State, grant: GrantId, wanted: &WantedEvidence) -> CapturePlan {
+        let (setting, mut rule) = (state.capture(), wanted.rule);
+        let allowed = match setting.level {
+            CaptureLevel::None => TeamCapture::Any,
+            CaptureLevel::Arguments | CaptureLevel::All => state.allowed_capture_under(&grant),
+        };
+        rule.omits &= allowed > TeamCapture::Cluster;
         let is_known = state.version() >= PAYLOADS;
         let level = match rule.capture {
             _ if !is_known => CaptureLevel::None,
@@ -217,6 +226,7 @@ impl Committers {
             None if rule.required => setting.level.max(CaptureLevel::Arguments),
             None => setting.level,
         };
+        let level = if allowed < TeamCapture::Any { level.max(setting.level) } else { level };
         // A result often repeats the arguments.
         let level = if rule.omits { level.min(CaptureLevel::Arguments) } else { level };
         let level = match rule.at_least {
@@ -232,6 +242,7 @@ impl Committers {
             is_required: rule.required || (state.version() >= RELEASE_2_0 && !is_for_replay),
             is_required_by_policy: rule.required,
             is_for_replay,
+            allowed,
         }
     }
 
@@ -278,7 +289,7 @@ impl Committer {
         let whole = wanted
             .reduced
             .as_deref()
-            .filter(|_| captures)
+            .filter(|_| captures && self.plan.allowed > TeamCapture::Cluster)
             .unwrap_or_else(|| value.raw())
             .as_bytes();
         let commitment = self.commit(path, whole);
@@ -309,6 +320,7 @@ impl Committer {
         let is_budgeted = whole.len() >= BUDGETED_FROM_BYTES && !self.plan.is_required_by_policy;
         ArgumentEvidence {
             counts_if_denied: is_large || (is_stored && is_budgeted),
+            keeps_default_budget: self.plan.allowed < TeamCapture::Any,
             is_large,
             commitments,
             payload,

@@ -43,6 +43,14 @@ impl Grant {
         })
     }
 
+    /// Whether this grant or its user is stopped, and not only its server.
+    pub(crate) fn is_caller_locked(&self, replica: &Replica) -> bool {
+        replica.read(|state| {
+            state.is_grant_suspended(&self.id)
+                || state.is_caller_locked(self.server, &self.id, replica.now().max(state.now()))
+        })
+    }
+
     /// Whether a lock stops this grant's requests, or its calls of `tool`.
     pub(crate) fn is_locked(&self, replica: &Replica, tool: Option<&str>) -> bool {
         // The gateway's own requests borrow the ID of a grant for its OAuth token.

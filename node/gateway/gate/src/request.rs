@@ -150,6 +150,10 @@ async fn respond(
     let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
     let reply = boxed::in_place(|| carry_out(gateway, grant, call, answer)).await;
+    // An evaluated call has a record of its own.
+    if !is_evaluated && matches!(reply, Err(Refusal::Locked)) {
+        gateway.ledger.count_refusal(grant, Refusal::Locked.label());
+    }
     conclude(gateway, grant, &asker, trace, reply, answer)
 }
 

@@ -1,8 +1,19 @@
 // Forms and dialogs that change something. Each can show the equivalent CLI command.
 
 import { api, Pending, unlisted } from "./api.js";
-import { address, box, button, checkbox, details, el, fill, foreign } from "./dom.js";
-import { line, link, problem } from "./dom.js";
+import {
+  address,
+  box,
+  button,
+  checkbox,
+  details,
+  el,
+  fill,
+  foreign,
+  line,
+  link,
+  problem,
+} from "./dom.js";
 import { notice, waiting } from "./layout.js";
 
 /** @typedef {Record<string, string>} Values */

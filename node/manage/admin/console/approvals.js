@@ -79,6 +79,7 @@ export async function page({ query, me, signal }) {
     [change ? "Proposed by" : "User"]: foreign(owner),
     Team: asked.team,
     Reason: foreign(asked.reason),
+    "Void because": asked.void_reason,
     Grant: grant,
     Server: asked.server,
     "Rule that asked": asked.rules.map((rule) => box("", rule)),
@@ -123,19 +124,27 @@ export async function page({ query, me, signal }) {
 /** @type {(asked: Api["AskedCall"]) => Child} */
 const namedVotes = ({ approved_by = [] }) =>
   approved_by.map((list) =>
-    box("", foreign(approverNames(list)), ` (${list.votes.length} of ${list.needed})`),
+    box(
+      "",
+      foreign(approverNames(list) || "A central approver"),
+      ` (${list.votes.length} of ${list.needed})`,
+    ),
   );
+
+/** @type {(item: {widens: boolean, only_weakens?: boolean}) => string} */
+const effectOf = ({ widens, only_weakens }) =>
+  only_weakens ? "Weakens a control" : widens ? "Widens access" : "Does not widen";
 
 /** @type {(about: string, text: string) => Child} */
 const wholeText = (about, text) => [el("h3", {}, about), el("pre", {}, text.replaceAll("\r", ""))];
 
 /** @type {(asked: Api["AskedCallInFull"]) => Child} */
-function plan({ plan: items = [], differences = [], outdated_by = [], text, change }) {
-  const steps = items.map(({ action, kind, name, details: lines, documents = {}, widens }) =>
+function plan({ plan: items = [], differences = [], outdated_by = [], voids, text, change }) {
+  const steps = items.map(({ action, kind, name, details: lines, documents = {}, ...effect }) =>
     el(
       "li",
       {},
-      badge(widens ? "unsure" : "neutral", widens ? "Widens access" : "Does not widen"),
+      badge(effect.widens ? "unsure" : "neutral", effectOf(effect)),
       box(
         "text stack",
         el("strong", {}, `${action} ${kind} ${name}`),
@@ -148,6 +157,7 @@ function plan({ plan: items = [], differences = [], outdated_by = [], text, chan
     "What would change",
     outdated_by.length > 0 &&
       notice("unsure", ["Changed since the request: ", foreign(outdated_by.join(", "))]),
+    voids && notice("unsure", `Approving it voids ${voids}.`),
     steps.length > 0 && el("ul", {}, steps),
     differenceList(differences),
     !items.length && (text ? wholeText("Proposed policy", text) : line(change)),

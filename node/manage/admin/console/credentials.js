@@ -16,7 +16,9 @@ const routeOf = (name, owner) => address(path("credentials", name), { owner });
 
 /** @type {(name: string, owner: string | null, value: string) => Promise<undefined>} */
 async function store(name, owner, value) {
-  const { not_yet } = await api(routeOf(name, owner), { method: "PUT", body: { value } });
+  const stored = await api(routeOf(name, owner), { method: "PUT", body: { value } });
+  const { not_yet, warnings } = stored;
+  if (warnings) return refresh(`Credential stored, and ${warnings.join("; ")}.`, "unsure");
   return not_yet.length
     ? refresh(`Credential stored. These nodes do not have it yet: ${not_yet.join(", ")}.`, "unsure")
     : refresh("Credential stored.");

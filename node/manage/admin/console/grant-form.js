@@ -3,13 +3,21 @@
 import { copyable, flags, shownOnce } from "./actions.js";
 import { api, path } from "./api.js";
 import { clientConfiguration } from "./clients.js";
-import { field, line, prose } from "./dom.js";
+import { checkbox, field, line, prose } from "./dom.js";
 import { later, notice } from "./layout.js";
+
+/** @type {() => Child} */
+export const isolatedField = () =>
+  checkbox("Isolated: it has no user, and its agent has no other grant", { name: "isolated" });
+
+/** @type {(values: Record<string, string>) => (string | undefined)[]} */
+export const grantFlags = ({ isolated, ...values }) => [...flags(values), isolated && "--isolated"];
 
 /** @type {(...more: Child[]) => Child} */
 export const grantFields = (...more) => [
   field("Grant name", { name: "name", required: true, placeholder: "support-bot" }),
   field("User (optional)", { name: "owner", placeholder: "name@example.com" }),
+  isolatedField(),
   more,
   field("Valid for", { name: "expires", value: "90d", required: true }),
   field("Trusted issuer, in place of a token (optional)", { name: "issuer" }),
@@ -20,7 +28,7 @@ export const grantWords = ({ name, ...values }) => [
   "grant",
   "create",
   name || "NAME",
-  ...flags(values),
+  ...grantFlags(values),
 ];
 
 /** With an SSO listener, the user collects the token, and no administrator sees it.
@@ -36,6 +44,7 @@ export async function issueGrant(values) {
       policy,
       expires,
       owner: values.owner || null,
+      isolated: !!values.isolated,
       issuer,
       collect: !!ssoUrl && !issuer,
     },

@@ -20,6 +20,7 @@ import {
   table,
   time,
 } from "./dom.js";
+import { grantFlags, isolatedField } from "./grant-form.js";
 import { policyOf, severalServers, statusOf } from "./grants.js";
 import { later, title } from "./layout.js";
 import { signInTable } from "./sso.js";
@@ -46,6 +47,7 @@ export async function page({ query, me }) {
     Server: grant.server && link(grant.server, "servers", { name: grant.server }),
     Policy: policyOf(grant),
     Endpoint: servers.length ? grant.address : grant.endpoint,
+    "Data labels": grant.isolated && "Counted for this grant alone",
     "Trusted issuer": grant.issuer && link(grant.issuer, "settings"),
     "Bound to": [binding?.certificate, ...(binding?.networks ?? [])].map(
       (one) => one && box("", one),
@@ -126,10 +128,17 @@ const endRequestButton = ({ id, name }) =>
 
 /** A grant that comes from SSO follows the SSO rules, so it can only be revoked.
  * @type {(grant: Api["Grant"], isOfSso: boolean, warning: () => Child) => Child} */
-function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso, warning) {
+function changeButtons({ id, name, policy, revision, expires, issuer, owner }, isOfSso, warning) {
   const revoke = dialogButton("Revoke", "danger", () => ({
     title: `Revoke ${name}?`,
-    about: [warning(), line("Its token stops working immediately. This cannot be undone.")],
+    about: [
+      warning(),
+      line("Its token stops working immediately. This cannot be undone."),
+      isOfSso &&
+        line(
+          "The user cannot sign in for its servers until you choose “Allow again” on their page.",
+        ),
+    ],
     label: "Revoke grant",
     words: () => ["grant", "revoke", name],
     run: () => api(path("grants", id), { method: "DELETE" }).then(() => refresh("Grant revoked.")),
@@ -153,12 +162,15 @@ function changeButtons({ id, name, policy, revision, expires, issuer }, isOfSso,
             { name: "policy", value: policy ?? "", required: true, onchange },
           ),
           effect,
+          !owner && isolatedField(),
         ],
-        words: (values) => ["grant", "set", name, ...flags(values)],
-        run: ({ policy }) =>
-          api(path("grants", id), { method: "PATCH", body: { policy }, revision }).then(() =>
-            refresh("Policy changed."),
-          ),
+        words: (values) => ["grant", "set", name, ...grantFlags(values)],
+        run: ({ policy, isolated }) =>
+          api(path("grants", id), {
+            method: "PATCH",
+            body: { policy, isolated: isolated ? true : undefined },
+            revision,
+          }).then(() => refresh("Policy changed.")),
       };
     }),
     dialogButton("Extend", "", () => ({

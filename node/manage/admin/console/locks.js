@@ -2,8 +2,20 @@
 
 import { dialogButton, flags, refresh } from "./actions.js";
 import { api, centralApi, may, path } from "./api.js";
-import { address, box, checkbox, choice, field, foreign, line, span, time } from "./dom.js";
-import { panel, title } from "./layout.js";
+import {
+  address,
+  box,
+  checkbox,
+  choice,
+  field,
+  foreign,
+  line,
+  link,
+  section,
+  span,
+  time,
+} from "./dom.js";
+import { later, panel, title } from "./layout.js";
 import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
@@ -11,11 +23,13 @@ import { dataTable } from "./table.js";
 /** A choice in the dialog: its text, and the calls that it stops.
  * @typedef {[string, Selectors & {all?: true, unlisted?: boolean}]} Target */
 
+const RECENT_MS = 24 * 3600 * 1000;
+const COUNT_RECORDS = 500;
 /** @type {Record<string, string>} */
 const SOURCES = { policy: "Automatic lock", recovery: "Restore, recovery or rollback" };
 
 /** @type {Page} */
-export async function page({ query, me }) {
+export async function page({ query, me, signal }) {
   const found = await api(address("locks", pageOf(query)));
   const table = dataTable(
     found.items.toReversed(),
@@ -49,7 +63,38 @@ export async function page({ query, me }) {
       lockButton(me, [], "Add lock", "primary"),
     ),
     panel(paged("locks", query, found, table)),
+    found.items.length > 0 && section("Stopped requests", later(stoppedRequests(signal))),
     await lostMarks(me),
+  ];
+}
+
+/** A stopped call has a record of its own. Other requests, and the calls of a loop, are counted.
+ * @type {(signal: AbortSignal) => Promise<Child>} */
+async function stoppedRequests(signal) {
+  const query = { kind: "refused", since: 1000 * (Date.now() - RECENT_MS), limit: COUNT_RECORDS };
+  const { records } = await api(address("audit/pages", query), { signal });
+  /** @type {Map<string, {grant: string, count: number, t: number}>} */
+  const byGrant = new Map();
+  for (const { grant, reason, count, t } of /** @type {Fields[]} */ (records)) {
+    if (reason !== "locked") continue;
+    const sum = byGrant.get(grant) ?? { grant, count: 0, t };
+    byGrant.set(grant, { ...sum, count: sum.count + count });
+  }
+  return [
+    line(
+      "Connections, lists and looping calls that a lock has stopped recently. Single calls are among the ",
+      link("denied calls", "audit-log", { decision: "deny" }),
+      ".",
+    ),
+    dataTable(
+      [...byGrant.values()],
+      [
+        ["Grant", ({ grant }) => grant, ({ grant }) => link(grant, "grants", { name: grant })],
+        ["Requests", ({ count }) => count],
+        ["Last attempt", ({ t }) => t, ({ t }) => time(t)],
+      ],
+      "None in the latest records.",
+    ),
   ];
 }
 

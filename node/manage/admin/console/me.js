@@ -94,7 +94,8 @@ function card(own, token) {
     run: () => myApi(path("grants", grant.id), { method: "DELETE" }).then(() => show(false)),
   }));
   return section(
-    `${grant.server || "All servers"}: ${grant.name}`,
+    own.is_unused ? grant.server : `${grant.server || "All servers"}: ${grant.name}`,
+    own.is_unused && line("You have access to this server. No client has signed in for it yet."),
     facts({
       [grant.status === "expired" ? "Expired" : "Expires"]: time(grant.expires),
       Limits: limitsUsed(limits),
@@ -104,7 +105,7 @@ function card(own, token) {
       : line("This grant reaches your servers through one URL. Each has its own rules."),
     connection(own, token),
     keys,
-    box("", revoke),
+    !own.is_unused && box("", revoke),
   );
 }
 

@@ -25,8 +25,6 @@ import { dataTable } from "./table.js";
 const DAY_SECONDS = 86_400;
 const TWO_PERSON = {
   never: "No change needs approval",
-  loosens: "Policy changes need approval, unless they are stricter",
-  always: "All policy changes need approval",
   everything: "All changes need approval, unless they only take access away",
 };
 /** @type {Record<string, string>} */
@@ -78,7 +76,7 @@ async function twoPerson(mayChange) {
     "Two-person approval",
     mayChange && change,
     facts({
-      Mode: TWO_PERSON[setting],
+      Mode: TWO_PERSON[setting] ?? "Policy changes need approval, until all nodes are upgraded",
       "Users who can approve": number(approvers),
       "Last break-glass": glass_broken && [time(glass_broken), ": ", foreign(reason)],
     }),

@@ -2,8 +2,8 @@
 
 import { action, allManaged, dialogButton, flags, refresh } from "./actions.js";
 import { api, may, path } from "./api.js";
-import { box, choice, el, field, line, names, section } from "./dom.js";
-import { card, title } from "./layout.js";
+import { box, choice, el, field, line, names, prose, section } from "./dom.js";
+import { card, notice, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
 /** @type {Page} */
@@ -25,6 +25,7 @@ export async function page({ me }) {
   return [
     title("Teams", "A team manages its own servers, policies and credentials."),
     await allManaged({ team: "team NAME" }),
+    teams.flatMap(({ warnings = [] }) => warnings.map((one) => notice("unsure", prose(one)))),
     card(
       "Teams",
       isCentral && add,
@@ -36,7 +37,12 @@ export async function page({ me }) {
           ["Servers", ({ servers }) => servers.join(", ")],
           ["Policies", ({ policies }) => policies.join(", ")],
           ["Members", ({ members }) => members.join(", ")],
-          ["", () => null, (team) => isCentral && removeButton(team)],
+          ["SSO groups", ({ groups = [] }) => groups.join(", ") || "None"],
+          [
+            "",
+            () => null,
+            (team) => isCentral && box("bar", reachButton(team), removeButton(team)),
+          ],
         ],
         "No teams yet. Everything is administered centrally.",
       ),
@@ -44,6 +50,41 @@ export async function page({ me }) {
     isCentral && teams.length > 0 && section("Move objects", moveForm(teams)),
   ];
 }
+
+/** @type {Record<string, string>} */
+const CAPTURE = {
+  cluster: "No less than the cluster",
+  omit: "May omit arguments",
+  any: "May capture less",
+};
+/** @type {Record<string, string>} */
+const APPROVERS = { false: "Central approvers", true: "Also the team's approvers" };
+
+/** @type {(team: Api["Team"]) => Child} */
+const reachButton = ({ name, description, capture, approves_guardrails }) =>
+  dialogButton("Change", "", () => ({
+    title: `What team ${name} may do`,
+    label: "Save team",
+    fields: [
+      choice("Payload capture", Object.keys(CAPTURE), { name: "capture", value: capture }, CAPTURE),
+      choice(
+        "Who approves for central guardrails",
+        Object.keys(APPROVERS),
+        { name: "approves-guardrails", value: `${!!approves_guardrails}` },
+        APPROVERS,
+      ),
+    ],
+    words: (values) => ["team", "add", name, ...flags(values)],
+    run: async (values) => {
+      const body = {
+        description,
+        capture: /** @type {Api["Team"]["capture"]} */ (values.capture),
+        approves_guardrails: values["approves-guardrails"] === "true",
+      };
+      await api(path("teams", name), { method: "PUT", body });
+      return refresh("Team saved.");
+    },
+  }));
 
 /** @type {(team: Api["Team"]) => Child} */
 const removeButton = ({ name }) =>

@@ -66,6 +66,11 @@ async function oneUser(asked, me, signal) {
       may(me, "administrator") && [changeButtons(user), id && eraseButton(id, name)],
     ),
     account?.removed && notice("unsure", "This user is offboarded, and cannot sign in."),
+    account?.blocked &&
+      notice("unsure", [
+        "A revoked grant keeps this user from signing in for: ",
+        foreign(account.blocked.join(", ")),
+      ]),
     user.suspended &&
       notice("unsure", "This user is suspended: the identity provider has deactivated them."),
     section(
@@ -140,16 +145,17 @@ const eraseButton = (user, name) =>
 function changeButtons({ id, name, grants, credentials, role, account }) {
   // The name of a removed user may be another user's by now.
   const user = id ?? name;
-  if (account?.removed)
-    return dialogButton("Allow again", "", () => ({
-      about: line("The user can sign in and get grants again. Revoked grants stay revoked."),
-      label: "Allow user",
-      words: () => ["user", "allow", name],
-      run: () =>
-        api(path("owners", name, "allow"), { body: {} }).then(() => refresh("User allowed.")),
-    }));
+  const allow = dialogButton("Allow again", "", () => ({
+    about: line("The user can sign in and get grants again. Revoked grants stay revoked."),
+    label: "Allow user",
+    words: () => ["user", "allow", name],
+    run: () =>
+      api(path("owners", name, "allow"), { body: {} }).then(() => refresh("User allowed.")),
+  }));
+  if (account?.removed) return allow;
   const lost = `${counted(grants.filter(({ revoked }) => !revoked).length, "grant")}, ${counted(credentials.length, "personal credential")}`;
   return [
+    account?.blocked && allow,
     dialogButton("Rename", "", () => ({
       label: "Rename user",
       fields: field("New name", { name: "name", value: name, required: true }),

@@ -8,3 +8,4 @@ pub(crate) mod checks;
 pub(crate) mod effects;
 pub(crate) mod keys;
 pub(crate) mod submit;
+pub(crate) mod unstated;

@@ -1,6 +1,7 @@
 //! Configuration as code: `tollbook export`, `plan` and `apply`.
 
 mod basis;
+mod conflicts;
 pub(crate) mod describe;
 pub(crate) mod expiry;
 pub(crate) mod export;

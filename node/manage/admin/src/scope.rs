@@ -55,7 +55,7 @@ impl ScopedReplica {
     /// For whom the request's commands are applied, and whether it may read of central objects.
     pub(crate) fn effect_scope(&self) -> EffectScope<'_> {
         let reader = self.team.as_ref().filter(|team| !team.is_central);
-        EffectScope { team: self.team(), reader: reader.map(|team| &*team.name) }
+        EffectScope { team: self.team(), reader: reader.map(|team| &*team.name), request: None }
     }
 
     /// Reads the request's view, and the whole state of the same moment.

@@ -2,13 +2,16 @@
 //! `status`, `plan`, `export` and the objects' own pages all show this list.
 
 use tollbook_api::Diagnosis;
-use tollbook_state::command::{RELEASE_2_0, ReachOrigin, Upstream};
-use tollbook_state::{GATEWAY_ACTOR, Server, State};
+use tollbook_state::command::{RELEASE_2_0, ReachOrigin, TeamReach, Upstream};
+use tollbook_state::{GATEWAY_ACTOR, Grant, Server, State};
 
 use crate::literal_keys;
 
 /// The name of the check. Its findings are warnings in `status`, and errors in `doctor`.
 pub(crate) const CHECK: &str = "upgrade";
+
+/// A cluster can have very many grants.
+const GRANTS_NAMED_MAX: usize = 20;
 
 /// Something that an object may do only because it did before the upgrade.
 #[derive(Debug)]
@@ -24,7 +27,7 @@ pub struct InheritedReach {
     /// The command that states it.
     command: String,
     /// The line that states it in configuration files.
-    line: &'static str,
+    line: String,
 }
 
 impl InheritedReach {
@@ -58,7 +61,59 @@ pub fn of_server(name: &str, upstream: &Upstream) -> Vec<InheritedReach> {
             effect: "gets its credentials over plain HTTP",
             narrowing: "give it an `https` URL",
             command: format!("tollbook server set {name} --plain-http"),
-            line: "plain_http: true",
+            line: "plain_http: true".to_owned(),
+        });
+    }
+    all
+}
+
+/// What a grant has inherited.
+#[must_use]
+pub fn of_grant(grant: &Grant) -> Option<InheritedReach> {
+    let name = &grant.label;
+    (grant.isolation() == Some(ReachOrigin::Inherited)).then(|| InheritedReach {
+        object: format!("grant `{name}`"),
+        path: format!("grants.{name}"),
+        effect: "has no user, and so shares its data labels with no other grant",
+        narrowing: "replace it with a grant for a user",
+        command: format!("tollbook grant set {name} --isolated"),
+        line: "isolated: true".to_owned(),
+    })
+}
+
+/// What a team with this name and reach has inherited.
+#[must_use]
+pub fn of_team(name: &str, reach: TeamReach) -> Vec<InheritedReach> {
+    let mut all = Vec::new();
+    if reach.has_all_users {
+        all.push(InheritedReach {
+            object: format!("team `{name}`"),
+            path: "sso.team_groups".to_owned(),
+            effect: "reaches every user with its SSO rules",
+            narrowing: "list its groups under `team_groups` in the central SSO rules",
+            command: format!(r#""team_groups": {{"{name}": ["*"]}}"#),
+            line: format!(r#"{name}: ["*"]"#),
+        });
+    }
+    if reach.is_capture_inherited {
+        let capture = reach.capture.name();
+        all.push(InheritedReach {
+            object: format!("team `{name}`"),
+            path: format!("teams.{name}"),
+            effect: "captures less than the cluster's setting",
+            narrowing: "set its `capture` to `cluster`",
+            command: format!("tollbook team add {name} --capture {capture}"),
+            line: format!("capture: {capture}"),
+        });
+    }
+    if reach.approves_guardrails == Some(ReachOrigin::Inherited) {
+        all.push(InheritedReach {
+            object: format!("team `{name}`"),
+            path: format!("teams.{name}"),
+            effect: "approves what central guardrails ask",
+            narrowing: "set its `approves_guardrails` to `false`",
+            command: format!("tollbook team add {name} --approves-guardrails true"),
+            line: "approves_guardrails: true".to_owned(),
         });
     }
     all
@@ -69,7 +124,22 @@ pub(crate) fn check(state: &State) -> Vec<Diagnosis> {
         return Vec::new();
     }
     let reach = state.servers().flat_map(|server| of_server(&server.name, &server.upstream));
+    let reach = reach.chain(state.teams().flat_map(|(it, _)| of_team(it, state.team_reach(it))));
     let mut messages = Vec::from_iter(reach.map(|reach| reach.finding()));
+    let mut of_grants = state.grants_after("").filter_map(of_grant);
+    messages.extend(of_grants.by_ref().take(GRANTS_NAMED_MAX).map(|reach| reach.finding()));
+    let more = of_grants.count();
+    if more > 0 {
+        messages.push(format!("{more} more grants have no user; `tollbook export` names them"));
+    }
+    messages.extend(state.roles_with_seen_tokens().map(|role| {
+        format!(
+            "the token of `{0}` is from before two-person approval covered everything, so the \
+             administrator who assigned the role may have it; have `{0}` run `tollbook role rotate \
+             {0}`",
+            role.user
+        )
+    }));
     messages.extend(state.servers().flat_map(unmoved_keys));
     // The gateway stores no other credentials under a name that servers can use.
     let moved = state.credentials().filter(|it| it.actor == GATEWAY_ACTOR && !it.is_internal());

@@ -88,12 +88,16 @@ pub struct UserChanged {
     pub record: u64,
 }
 
-/// Another policy for a grant. Its token stays the same.
+/// A change of a grant. Its token stays the same.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantChange {
-    /// The policy's name.
-    pub policy: String,
+    /// The name of its new policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// Whether it may use data labels without a user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolated: Option<bool>,
 }
 
 /// Another role for a user. The token and the expiry stay the same.

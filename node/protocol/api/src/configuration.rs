@@ -118,6 +118,9 @@ pub struct GrantConfig {
     /// The trusted issuer whose JWTs use the grant. The grant then has no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
+    /// It has no user although a policy uses data labels, so it counts them alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
 }
 
 /// One of a grant's servers.
@@ -182,6 +185,9 @@ pub struct PlanRequest {
     /// Return links in place of the tokens of new grants.
     #[serde(default)]
     pub collect: bool,
+    /// What to create again although a command has removed it: `grant/NAME` or `role/USER`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recreate: Vec<String>,
 }
 
 /// What applying a configuration would change, or has changed.
@@ -195,6 +201,9 @@ pub struct ConfigurationPlan {
     pub unmanaged: Vec<String>,
     /// What is allowed, but may not be intended.
     pub warnings: Vec<String>,
+    /// What the files have, and is left out because it was taken away; each with its remedies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<String>,
 }
 
 /// One change.
@@ -214,6 +223,9 @@ pub struct PlanItem {
     /// that several changes of a plan share is only in the first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub documents: BTreeMap<String, String>,
+    /// With `widens`: the change weakens a control or deletes evidence, and gives no access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_weakens: bool,
 }
 
 /// What happens to an object.
@@ -290,7 +302,11 @@ impl PlanItem {
             PlanAction::Change => '~',
             PlanAction::Remove => '-',
         };
-        let mark = if self.widens { "  (widens access)" } else { "" };
+        let mark = match (self.widens, self.only_weakens) {
+            (true, false) => "  (widens access)",
+            (true, true) => "  (weakens a control)",
+            (false, _) => "",
+        };
         let object = format!("{} {}", self.kind, self.name);
         let first = format!("{sign} {}{mark}", object.trim_end());
         let details = self.details.iter().map(|detail| format!("    {detail}"));

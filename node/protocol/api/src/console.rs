@@ -152,6 +152,10 @@ pub struct OwnGrant {
     pub keys: BTreeMap<String, bool>,
     /// The configuration for each client.
     pub clients: Vec<ClientLines>,
+    /// The SSO rules give this server, and no client has signed in for it yet. The grant does not
+    /// exist until then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
 }
 
 /// The configuration for one MCP client.

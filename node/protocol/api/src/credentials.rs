@@ -58,6 +58,9 @@ pub struct CredentialSet {
     pub record: u64,
     /// Nodes that have not applied it yet.
     pub not_yet: Vec<String>,
+    /// What the new value has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A user's grants, credentials, role and account.

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 use tollbook_commands::command::{
-    DestinationKind, EventFormat, IssuerUse, NotificationKind, OnChange, StaffRole, TwoPersonMode,
+    DestinationKind, EventFormat, IssuerUse, NotificationKind, OnChange, StaffRole, TeamCapture,
+    TwoPersonMode,
 };
 use tollbook_policy::ValueKind;
 
@@ -47,5 +48,6 @@ schema_of_words!(IssuerUseWord, IssuerUse);
 schema_of_words!(NotificationKindWord, NotificationKind);
 schema_of_words!(OnChangeWord, OnChange);
 
+schema_of_words!(TeamCaptureWord, TeamCapture);
 schema_of_words!(TwoPersonWord, TwoPersonMode, "SecondPerson");
 schema_of_words!(ValueKindWord, ValueKind);

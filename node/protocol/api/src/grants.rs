@@ -56,6 +56,9 @@ pub struct Grant {
     /// If it has its policy from an approved access request: when that access ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_until: Option<String>,
+    /// Whether it may use data labels without a user, and so counts them alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
 }
 
 /// Whether a grant is valid.
@@ -101,6 +104,9 @@ pub struct GrantNew {
     /// The trusted issuer whose JWTs use the grant. The grant then has no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
+    /// It has no user although a policy uses data labels, so it counts them alone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
 }
 
 /// A new grant with its token, which is shown only once.

@@ -72,7 +72,7 @@ pub use self::software::*;
 pub use self::teams::*;
 pub use self::tools::*;
 pub use self::trace::*;
-pub use tollbook_commands::command::{OnChange, StaffRole, TwoPersonMode};
+pub use tollbook_commands::command::{OnChange, StaffRole, TeamCapture, TwoPersonMode};
 
 /// An error of the admin API, RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -62,6 +62,10 @@ pub struct OwnerAccount {
     pub removed: bool,
     /// The servers at which the user has connected their own account.
     pub connected: Vec<String>,
+    /// The servers whose SSO grant was revoked, so that the user cannot sign in for them until
+    /// `tollbook user allow` is run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<String>,
 }
 
 /// A server's upstream OAuth connection.

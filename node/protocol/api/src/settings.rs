@@ -56,12 +56,12 @@ pub struct RetentionSetting {
     pub retention: String,
 }
 
-/// A request to set which policy changes need two-person approval.
+/// A request to set which changes need two-person approval.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "SecondPersonNew")]
 pub struct TwoPersonNew {
-    /// The new setting.
+    /// The new setting. The former `loosens` and `always` mean `everything`.
     #[schemars(with = "TwoPersonWord")]
     pub setting: TwoPersonMode,
     /// The reason for changing the setting without approval; only with a data directory's
@@ -69,7 +69,7 @@ pub struct TwoPersonNew {
     pub break_glass: Option<String>,
 }
 
-/// Which policy changes need two-person approval.
+/// Which changes need two-person approval.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "SecondPersonSetting")]
 pub struct TwoPersonSetting {
@@ -90,7 +90,7 @@ pub struct TwoPersonSetting {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SettingsConfig {
-    /// Which changes need two-person approval.
+    /// Which changes need two-person approval. The former `loosens` and `always` mean `everything`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<TwoPersonWord>")]
     pub two_person: Option<TwoPersonMode>,

@@ -3,6 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::TeamCapture;
+use crate::enum_schemas::TeamCaptureWord;
+
 use tollbook_commands::command::{FurtherRole, StaffRole};
 
 /// The request header that names the team for which a request acts.
@@ -18,7 +21,17 @@ pub struct Team {
     pub credentials: Vec<String>,
     /// Each user with their roles in the team, such as `anna (approver)`.
     pub members: Vec<String>,
-    /// After a removal: what has ended with the team.
+    /// The groups that its SSO rules reach; `*` stands for every user.
+    #[serde(default)]
+    pub groups: Vec<String>,
+    /// How much less than the cluster's setting its policies may capture.
+    #[serde(default)]
+    #[schemars(with = "TeamCaptureWord")]
+    pub capture: TeamCapture,
+    /// Whether its approvers decide what central guardrails ask.
+    #[serde(default)]
+    pub approves_guardrails: bool,
+    /// What it has inherited from an earlier release, or after a removal what has ended with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -30,6 +43,13 @@ pub struct TeamConfig {
     /// What the team is for.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// How much less than the cluster's setting its policies may capture. The default is `cluster`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TeamCaptureWord>")]
+    pub capture: Option<TeamCapture>,
+    /// Whether its approvers decide what central guardrails ask. By default, they do not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub approves_guardrails: Option<bool>,
 }
 
 /// A request to move objects between teams. All of them move, or none.

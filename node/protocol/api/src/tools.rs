@@ -214,6 +214,9 @@ pub struct AskedCall {
     /// The reason that a user gave for an access request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Why a request for a call is void.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub void_reason: Option<String>,
 }
 
 /// The approvers that one rule names.
@@ -281,6 +284,9 @@ pub struct AskedCallInFull {
     /// The objects whose change made the request void.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outdated_by: Vec<String>,
+    /// The other requests that a proposed policy would void.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voids: Option<String>,
 }
 
 /// The reasons for rejecting an approval request.

@@ -65,7 +65,8 @@ impl ConsoleCommand {
     }
 }
 
-/// Which changes need two-person approval, from the weakest setting to the strongest.
+/// Which changes need two-person approval, from the weakest setting to the strongest. The two in
+/// the middle are in force only before [`super::RELEASE_2_0`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TwoPersonMode {
@@ -82,6 +83,15 @@ pub enum TwoPersonMode {
 
 impl TwoPersonMode {
     pub const ALL: [Self; 4] = [Self::Never, Self::Loosens, Self::Always, Self::Everything];
+
+    /// The mode that this one stands for. One administrator could avoid the former modes.
+    #[must_use]
+    pub const fn current(self) -> Self {
+        match self {
+            Self::Never => Self::Never,
+            Self::Loosens | Self::Always | Self::Everything => Self::Everything,
+        }
+    }
 
     /// The lowest cluster version that supports this setting.
     #[must_use]
@@ -162,9 +172,9 @@ pub enum ChangeKind {
     Proposal,
     /// Needs approval unless the setting is `never`.
     Change,
-    /// The new policy is stricter than the policy with this digest.
+    /// The new policy is stricter than the policy with this digest. Only earlier releases send it.
     Tightening(PolicyDigest),
-    /// Like `Tightening`, with the stricter proof that the mode `everything` requires.
+    /// Like `Tightening`, and the new policy shows no more tools.
     Restricting(PolicyDigest),
 }
 

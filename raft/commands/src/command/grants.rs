@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GrantId, Micros, ServerId, TokenHash};
+use super::{GrantId, Micros, RELEASE_1_1, RELEASE_2_0, ReachOrigin, ServerId, TokenHash};
 
 /// Creates or updates a grant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,6 +50,17 @@ pub enum GrantOption {
     /// The trusted issuer whose JWTs are used in place of a token.
     Issuer(String),
     Requested(RequestedAccess),
+    /// The grant has no user although its policies use data labels, so it counts them alone.
+    Isolated(ReachOrigin),
+}
+
+impl GrantOption {
+    pub(super) const fn version(&self) -> u16 {
+        match self {
+            Self::Issuer(_) | Self::Requested(_) => RELEASE_1_1,
+            Self::Isolated(_) => RELEASE_2_0,
+        }
+    }
 }
 
 /// The approved access request from which an SSO grant has its policy.
@@ -69,7 +80,7 @@ impl GrantPut {
     pub fn issuer_in<'a>(token: &'a TokenHash, options: &'a [GrantOption]) -> Option<&'a str> {
         let named = options.iter().find_map(|option| match option {
             GrantOption::Issuer(name) => Some(name.as_str()),
-            GrantOption::Requested(_) => None,
+            GrantOption::Requested(_) | GrantOption::Isolated(_) => None,
         });
         named.or_else(|| token.issuer())
     }
@@ -78,4 +89,13 @@ impl GrantPut {
 impl TokenHash {
     /// What a grant with [`GrantOption::Issuer`] stores. No token hashes to it.
     pub const NONE_FOR_ISSUER: Self = Self(*b"tollbook: JWTs replace a token\0\0");
+
+    /// The number of leading zero bytes that mark a placeholder, which only identifies a role.
+    pub const UNUSABLE_ZEROS: usize = 16;
+
+    /// Whether this can be the hash of a real token of a role, and not a placeholder.
+    #[must_use]
+    pub fn is_usable(&self) -> bool {
+        !self.0.starts_with(&[0; Self::UNUSABLE_ZEROS])
+    }
 }

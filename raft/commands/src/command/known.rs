@@ -226,3 +226,16 @@ impl SetHolder {
         }
     }
 }
+
+impl NamedApprovers {
+    /// Stands for all central approvers. A policy's list is never empty.
+    #[must_use]
+    pub const fn central(count: u8) -> Self {
+        Self { users: Vec::new(), groups: Vec::new(), count, notify: None }
+    }
+
+    #[must_use]
+    pub const fn is_central(&self) -> bool {
+        self.users.is_empty() && self.groups.is_empty()
+    }
+}

@@ -9,14 +9,15 @@ use tollbook_audit::actions::AdminAction;
 use tollbook_audit::record::Approval;
 use tollbook_audit::{Record, hex};
 
+use super::terms::OutdatedPart;
 use crate::apply_helpers::{ApproverRuling, CommandStepResult, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::audit::{describe, text};
 use crate::command::{
-    CallId, CallReview, ContinuationDigests, CredentialId, GrantId, Micros, OwnerProof, Resealed,
-    ValueSource,
+    CallId, CallReview, ContinuationDigests, CredentialId, GrantId, Micros, OwnerProof,
+    RELEASE_2_0, Resealed, ValueSource,
 };
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, CommandResult};
@@ -48,6 +49,12 @@ impl ApprovalRequest {
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         self.used_by().is_some()
+    }
+
+    /// Why the request is void. Earlier releases did not store that.
+    #[must_use]
+    pub fn void_reason(&self) -> Option<&str> {
+        self.terms.as_ref()?.message.as_deref().filter(|_| self.status == ApprovalStatus::Void)
     }
 
     pub(crate) fn used_by(&self) -> Option<CallId> {
@@ -303,7 +310,9 @@ impl State {
         if let Some(proof) = proof {
             self.may_confirm(user, approves.then_some(proof), request)?;
         }
-        if self.is_suspended(user) || (approves && self.is_grant_suspended(&request.grant)) {
+        if self.is_shut_out(user, self.now())
+            || (approves && self.is_grant_suspended(&request.grant))
+        {
             return Err(ApprovalFailure::Suspended);
         }
         let uses_role = proof.is_none();
@@ -320,7 +329,8 @@ impl State {
         } else if approves && self.is_barred(user, request) {
             ApprovalFailure::Marked
         } else if uses_role && approves && is_unnamed {
-            ApprovalFailure::NotNamed
+            let is_central = request.named.iter().all(|named| named.list.is_central());
+            if is_central { ApprovalFailure::CentralRule } else { ApprovalFailure::NotNamed }
         } else if request.status == ApprovalStatus::Refused {
             ApprovalFailure::Refused
         } else if approves && request.approvers.iter().any(is_user) {
@@ -354,15 +364,23 @@ impl State {
 
     /// Whether the grant, policy, tool and terms that the request depends on are unchanged.
     pub(crate) fn is_current(&self, request: &ApprovalRequest) -> bool {
-        self.grant(&request.grant).is_some_and(|grant| {
-            let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
-            let (state, accepted) = self.pin_for(grant.server, &request.tool, &grant.id);
-            grant.end().is_none_or(|end| self.now() < end)
-                && policy.map(|policy| policy.digest) == Some(request.policy)
-                && self.terms_hold(request, grant)
-                && !state.is_held()
-                && accepted.map(|accepted| accepted.hash) == request.definition
-        })
+        self.what_outdates(request).is_none()
+    }
+
+    pub(super) fn what_outdates(&self, request: &ApprovalRequest) -> Option<OutdatedPart> {
+        let grant = self.grant(&request.grant);
+        let Some(grant) = grant.filter(|it| it.end().is_none_or(|end| self.now() < end)) else {
+            return Some(OutdatedPart::Grant);
+        };
+        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        let (state, accepted) = self.pin_for(grant.server, &request.tool, &grant.id);
+        if policy.map(|policy| policy.digest) != Some(request.policy) {
+            Some(OutdatedPart::Policy)
+        } else if state.is_held() || accepted.map(|it| it.hash) != request.definition {
+            Some(OutdatedPart::Tool)
+        } else {
+            self.broken_term(request, grant)
+        }
     }
 
     /// Voids the requests that store arguments from a grant's day, and returns whether there were
@@ -374,12 +392,19 @@ impl State {
             .cloned()
             .collect();
         let had_any = !of_day.is_empty();
-        self.void(entry, of_day);
+        self.void(entry, of_day, "its arguments were erased");
         had_any
     }
 
-    pub(crate) fn void(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>) {
+    /// `reason` completes the sentence "The request is void, because".
+    pub(crate) fn void(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>, reason: &str) {
         for mut request in requests {
+            if self.version() >= RELEASE_2_0
+                && request.status != ApprovalStatus::Void
+                && let Some(terms) = &mut request.terms
+            {
+                terms.message = Some(reason.into());
+            }
             request.status = ApprovalStatus::Void;
             self.request_put(entry, request);
         }

@@ -71,7 +71,10 @@ impl State {
         let saved = (commands.len() > 1).then(|| (self.clone(), entry.clone()));
         for mut command in commands {
             postpone(&mut command, waited_us);
-            if let Err(failure) = self.apply_step(entry, team, command) {
+            entry.applies_files = set.plan.is_some();
+            let result = self.apply_step(entry, team, command);
+            entry.applies_files = false;
+            if let Err(failure) = result {
                 if let Some(saved) = saved {
                     (*self, *entry) = saved;
                 }

@@ -15,8 +15,8 @@ use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::Command;
 use crate::command::{
-    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RELEASE_1_2, RoleAssignment,
-    TwoPersonMode,
+    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RELEASE_1_2, RELEASE_2_0,
+    RoleAssignment, TwoPersonMode,
 };
 use crate::dispatch::console::ConsoleTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
@@ -71,7 +71,7 @@ impl State {
             self.roles_in(staff, None).any(|role| role.may(Permission::Approve))
                 && self.now() < staff.expires
                 && self.role_servers(&staff.user).is_empty()
-                && !self.is_suspended(&staff.user)
+                && !self.is_shut_out(&staff.user, self.now())
         })
     }
 
@@ -327,13 +327,13 @@ impl State {
         ruling: ApproverRuling<'_>,
     ) -> Result<(), ApprovalFailure> {
         let is_user = |name: &str| self.may_be_named(user, name);
-        let is_author_suspended = self.is_suspended(request.change.actor());
+        let is_author_suspended = self.is_shut_out(request.change.actor(), self.now());
         // A team can withdraw what it cannot approve.
         let is_withdrawn = !ruling.approves()
             && request
                 .team_name()
                 .is_some_and(|team| self.has_permission(user, Some(team), Permission::Approve));
-        if self.is_suspended(user) || (ruling.approves() && is_author_suspended) {
+        if self.is_shut_out(user, self.now()) || (ruling.approves() && is_author_suspended) {
             Err(ApprovalFailure::Suspended)
         } else if !self.may_review_change(user, request) && !is_withdrawn {
             let needs_central = request.team.as_ref().is_some_and(|origin| origin.needs_central);
@@ -350,6 +350,8 @@ impl State {
             Err(ApprovalFailure::Author)
         } else if ruling.approves() && request.approvers().any(is_user) {
             Err(ApprovalFailure::Twice)
+        } else if ruling.approves() && self.change_lifts_lock_on(user, &request.change) {
+            Err(ApprovalFailure::OwnLock)
         } else {
             Ok(())
         }
@@ -366,9 +368,9 @@ impl State {
         if self.void_if_outdated(entry, request) {
             return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
         }
-        let earlier = request
-            .approvers()
-            .filter(|one| self.may_review_change(one, request) && !self.is_suspended(one));
+        let earlier = request.approvers().filter(|one| {
+            self.may_review_change(one, request) && !self.is_shut_out(one, self.now())
+        });
         let approvers: Vec<&str> = earlier.chain([user]).collect();
         let is_last = approvers.len() >= self.approvals_needed_for(request).into();
         request.approver = Some(approvers.join("\n"));
@@ -460,7 +462,10 @@ impl State {
             ProposedChange::Access(_) => Err(CommandResult::NotDecided(ApprovalFailure::Alone)),
             ProposedChange::Action(..) => Ok(DONE),
             ProposedChange::Policy(put) => self.apply_step(entry, team, Command::PolicyPut(put)),
-            ProposedChange::Setting(actor, setting) => {
+            ProposedChange::Setting(actor, mut setting) => {
+                if self.version() >= RELEASE_2_0 {
+                    setting = setting.current();
+                }
                 let changed = setting != self.two_person();
                 if changed {
                     let old = self.two_person_fields();

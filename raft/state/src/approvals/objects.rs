@@ -16,11 +16,13 @@ use crate::catalog::{
     GivenPolicies, GrantChange, ServerChange, StateChange, TeamChange, ToolChange, UserChange,
 };
 use crate::codec::encode;
-use crate::command::{GrantId, GuardrailScope, LockId, Micros, ServerId, SetHolder, TeamObject};
+use crate::command::{
+    GrantId, GuardrailScope, LockId, Micros, ReachOrigin, ServerId, SetHolder, TeamObject,
+};
 use crate::rows::console::ConsoleRow;
 use crate::rows::oauth::OAuthRow;
 use crate::rows::tools::ToolRow;
-use crate::rows::{KnownRow, Row, ScimRow, SenderRow, TeamRow};
+use crate::rows::{KnownRow, ReachRow, Row, ScimRow, SenderRow, TeamRow};
 use crate::{Grant, State, StoredLock};
 
 /// Separates a guardrail's name from a place. No name has a space.
@@ -191,7 +193,10 @@ impl State {
                 digest(&rules.to_string())
             }
             ObjectKind::Team => {
-                digest(&(self.teams.descriptions.get(name)?, self.namespace_of(name)))
+                let terms = (self.teams.descriptions.get(name)?, self.namespace_of(name));
+                // Pending requests have the digests of earlier releases.
+                let reach = self.access.team_reach.get(name);
+                reach.map_or_else(|| digest(&terms), |reach| digest(&(terms, reach)))
             }
             ObjectKind::Tool => digest(&self.inventory(server()?.id).decisions),
             ObjectKind::TwoPerson => digest(&self.two_person()),
@@ -223,7 +228,10 @@ impl State {
         let prefix = self.parts_of(holder).find(|(_, part)| part.id == grant.id).map(|it| it.0);
         let expires = grant.expires.map(|time| time.0);
         let terms = (grant.id, grant.server, &grant.owner, &grant.policy, expires);
-        digest(&(terms, prefix, self.binding(&holder.id)))
+        let terms = (terms, prefix, self.binding(&holder.id));
+        // Pending requests have the digests of earlier releases, and must survive the upgrade.
+        let is_isolated = grant.isolation() == Some(ReachOrigin::Stated);
+        if is_isolated { digest(&(terms, is_isolated)) } else { digest(&terms) }
     }
 
     fn digest_of_guardrail(&self, name: &str) -> Option<ObjectDigest> {
@@ -257,6 +265,10 @@ impl State {
                 return self.grant_objects(*id).collect();
             }
             Row::Team(row) => return self.objects_in_team_row(row),
+            Row::Access(row) => match &**row {
+                ReachRow::TeamReach(team) => named(ObjectKind::Team, team),
+                ReachRow::Removal(_) | ReachRow::SeenToken(_) => None,
+            },
             Row::Capture => named(ObjectKind::Capture, ""),
             Row::Check(name) => named(ObjectKind::Check, name),
             Row::Console(ConsoleRow::Control) => named(ObjectKind::TwoPerson, ""),

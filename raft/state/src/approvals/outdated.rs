@@ -4,6 +4,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use super::terms::OutdatedPart;
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, RELEASE_1_2, TeamObject};
 use crate::rows::oauth::OAuthRow;
@@ -20,12 +21,12 @@ impl State {
         } else {
             // Members of an earlier version check all requests at once, and so also void those
             // whose grant has expired.
-            self.void(entry, self.outdated(self.requests()));
+            self.void_outdated(entry, self.outdated(self.requests()));
         }
     }
 
     pub(crate) fn void_outdated_requests_of(&mut self, entry: &mut Entry, grant: GrantId) {
-        self.void(entry, self.outdated(self.requests_of(grant)));
+        self.void_outdated(entry, self.outdated(self.requests_of(grant)));
     }
 
     /// Runs before a grant changes. Its expiry has changed no row, and a later one must not revive
@@ -49,7 +50,7 @@ impl State {
             }
             None => self.outdated(self.requests()),
         };
-        self.void(entry, outdated);
+        self.void_outdated(entry, outdated);
     }
 
     /// Runs after a command that has called [`Self::void_outdated_requests`].
@@ -58,7 +59,7 @@ impl State {
             Some(requests) => self.outdated(requests.into_iter()),
             None => self.outdated(self.requests()),
         };
-        self.void(entry, outdated);
+        self.void_outdated(entry, outdated);
     }
 
     /// `None` if any request may depend on these rows.
@@ -121,6 +122,27 @@ impl State {
                 grants.iter().flat_map(|grant| self.requests_of(*grant)).collect()
             }
             Some(grants) => self.requests().filter(|it| grants.contains(&it.grant)).collect(),
+        }
+    }
+
+    fn void_outdated(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>) {
+        if requests.is_empty() {
+            return;
+        }
+        // A request stores only one digest of its target, so the change tells which part differs.
+        let is_of_credential = entry.dirty.iter().any(|row| matches!(row, Row::Credential(_)));
+        for request in requests {
+            let reason = match self.what_outdates(&request) {
+                Some(OutdatedPart::Grant) => "its grant was revoked or has expired",
+                Some(OutdatedPart::Policy) => "its policy has changed",
+                Some(OutdatedPart::Tool) => "its tool's definition has changed",
+                Some(OutdatedPart::Approver) => "one of its approvers may no longer approve it",
+                Some(OutdatedPart::Target) if is_of_credential => {
+                    "a credential that the call is sent with has changed"
+                }
+                Some(OutdatedPart::Target) | None => "its server, guardrails or user have changed",
+            };
+            self.void(entry, Vec::from([request]), reason);
         }
     }
 

@@ -88,7 +88,7 @@ impl State {
             for old in displaced.iter().filter(|_| self.version() >= RELEASE_1_2) {
                 self.record_displacement(entry, old, &request.id);
             }
-            self.void(entry, displaced);
+            self.void(entry, displaced, "newer requests have displaced it");
         }
         self.request_put(entry, request);
     }

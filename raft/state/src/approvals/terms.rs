@@ -13,6 +13,17 @@ use crate::command::{APPROVAL_TERMS, ServerId, Upstream};
 use crate::rows::Grant;
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ApprovalTerms};
 
+/// What has changed since a request was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OutdatedPart {
+    Grant,
+    Policy,
+    Tool,
+    /// Where, or as whom, the call would run.
+    Target,
+    Approver,
+}
+
 impl State {
     /// The terms of a new request under this grant.
     pub(crate) fn new_terms(&self, grant: &Grant) -> Option<ApprovalTerms> {
@@ -23,18 +34,23 @@ impl State {
         })
     }
 
-    /// Whether the call would still run against the approved target, and all its approvers may
+    /// `None` if the call would still run against the approved target, and all its approvers may
     /// still approve.
-    pub(crate) fn terms_hold(&self, request: &ApprovalRequest, grant: &Grant) -> bool {
+    pub(super) fn broken_term(
+        &self,
+        request: &ApprovalRequest,
+        grant: &Grant,
+    ) -> Option<OutdatedPart> {
         let may_approve = |name: &String| {
             (self.is_confirmer(name, request) || self.may_decide_for(name, &grant.id))
                 && !self.is_barred(name, request)
         };
-        request.terms.as_ref().is_none_or(|terms| {
-            terms.target == self.call_target(grant)
-                && (request.status == ApprovalStatus::Refused
-                    || request.approvers.iter().all(may_approve))
-        })
+        if request.terms.as_ref()?.target != self.call_target(grant) {
+            return Some(OutdatedPart::Target);
+        }
+        let do_votes_count =
+            request.status == ApprovalStatus::Refused || request.approvers.iter().all(may_approve);
+        (!do_votes_count).then_some(OutdatedPart::Approver)
     }
 
     /// Voids the approval requests for a server after an OAuth account was connected, for one user
@@ -55,7 +71,7 @@ impl State {
         };
         affected.retain(|request| request.terms.is_some());
         let affected = affected.into_iter().cloned().collect();
-        self.void(entry, affected);
+        self.void(entry, affected, "an account was connected to its server");
     }
 
     /// Binds the requests of earlier versions to their servers as they are now.

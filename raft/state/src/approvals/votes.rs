@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::command::{GrantId, NamedApprovers};
+use crate::command::{GrantId, NamedApprovers, Permission};
 use crate::rows::tools::{ApprovalRequest, ApprovalStatus, NamedVotes};
 use crate::{State, UserKey};
 
@@ -22,7 +22,8 @@ impl State {
     /// suspended, or has left the named group.
     #[must_use]
     pub fn status_now(&self, request: &ApprovalRequest) -> ApprovalStatus {
-        let may_lack_votes = self.has_suspensions() || !request.named.is_empty();
+        let may_lack_votes =
+            self.has_suspensions() || self.has_locks() || !request.named.is_empty();
         let is_approved = request.status == ApprovalStatus::Approved;
         if is_approved && may_lack_votes && !self.has_enough_votes(request) {
             ApprovalStatus::Waiting
@@ -32,7 +33,7 @@ impl State {
     }
 
     pub(super) fn has_enough_votes(&self, request: &ApprovalRequest) -> bool {
-        let is_active = |user: &&String| !self.is_suspended(user);
+        let is_active = |user: &&String| !self.is_shut_out(user, self.now());
         let is_met = |NamedVotes { list, votes }: &NamedVotes| {
             let valid = votes.iter().filter(|user| self.counts_for(user, list, request));
             valid.count() >= usize::from(list.count)
@@ -44,7 +45,8 @@ impl State {
     /// Whether the user's vote still counts for this list of the request.
     #[must_use]
     pub fn counts_for(&self, user: &str, list: &NamedApprovers, request: &ApprovalRequest) -> bool {
-        !self.is_suspended(user) && (self.is_named(user, list) || self.is_confirmer(user, request))
+        !self.is_shut_out(user, self.now())
+            && (self.is_named(user, list) || self.is_confirmer(user, request))
     }
 
     /// Whether the user's vote is the owner's confirmation, which all of the rules allow.
@@ -66,13 +68,16 @@ impl State {
     /// Whether the list has the user, or one of their present groups. Unknown groups are none.
     #[must_use]
     pub fn is_named(&self, user: &str, list: &NamedApprovers) -> bool {
+        if list.is_central() {
+            return self.has_permission(user, None, Permission::Approve);
+        }
         list.users.iter().any(|name| UserKey::matches(name, user))
             || self.named_group(user, list).is_some()
     }
 
     /// The first of the list's groups that the user is in.
     fn named_group<'l>(&self, user: &str, list: &'l NamedApprovers) -> Option<&'l String> {
-        let own = list.groups.first().and_then(|_| self.groups_of(user))?;
+        let own = list.groups.first().and_then(|_| self.stored_memberships(user))?.certain;
         list.groups.iter().find(|group| own.contains(group))
     }
 

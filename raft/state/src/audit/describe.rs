@@ -127,6 +127,7 @@ impl State {
         fields.extend(self.binding_fields(id));
         let issuer = self.token_holder(grant).issuer();
         fields.extend(issuer.map(|name| ("issuer", name.into())));
+        fields.extend(grant.isolation().map(|origin| ("isolated", origin.recorded().into())));
         let user = self.grant_history(id).and_then(|history| history.user);
         fields.extend(user.map(|user| ("owner_id", user.to_string())));
         if let Some(access) = grant.requested() {

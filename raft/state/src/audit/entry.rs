@@ -37,6 +37,8 @@ pub(crate) struct Entry {
     /// The present command may have broken the terms of approval requests.
     pub(crate) may_outdate_requests: bool,
     pub(crate) has_admin_record: bool,
+    /// The present command is part of a plan from configuration files.
+    pub(crate) applies_files: bool,
     /// Writes to rows that are not in memory, in order.
     pub(crate) disk_writes: Vec<Write>,
     /// Records that have no frame yet.
@@ -71,6 +73,7 @@ impl Entry {
             dirty: BTreeSet::new(),
             may_outdate_requests: false,
             has_admin_record: false,
+            applies_files: false,
             disk_writes: Vec::new(),
             pending: Vec::new(),
             frames: Vec::new(),

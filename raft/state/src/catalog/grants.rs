@@ -35,6 +35,8 @@ pub enum GrantChange<'a> {
     },
     RemoveServer(GrantId, ServerId),
     EndRequested(GrantId),
+    /// Whether the grant stands alone.
+    Isolate(GrantId, bool),
 }
 
 impl<'a> ChangeRules<'a> for GrantChange<'a> {
@@ -48,7 +50,7 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
                 let is_own = grant.is_some_and(|grant| state.holds_grant(&rotate.actor, grant));
                 WaitsFrom(Everything).unless(is_own)
             }
-            Self::Put(_, Some(_)) | Self::Bind(..) | Self::AddServer { .. } => {
+            Self::Put(_, Some(_)) | Self::Bind(..) | Self::AddServer { .. } | Self::Isolate(..) => {
                 WaitsFrom(Everything)
             }
             Self::Revoke { .. } | Self::RemoveServer(..) => Immediate,
@@ -67,6 +69,11 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
             }
             Self::Rotate(rotate) => team.whole_grant(&rotate.grant),
             Self::Bind(grant, _) => team.whole_grant(&grant),
+            Self::Isolate(grant, _) => {
+                // It decides whether the labels of central guardrails count.
+                team.needs_central = true;
+                team.whole_grant(&grant)
+            }
             Self::AddServer { grant, owner, part, .. } => {
                 team.server(part.server)?;
                 owner.into_iter().for_each(|owner| team.gives_access_to(owner));
@@ -91,12 +98,14 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
                 voids_approvals: false,
                 managed: Some(ManagedName::Grant(grant)),
             },
-            Self::Bind(grant, _) | Self::RemoveServer(grant, _) => Consequences {
-                user: None,
-                gives: None,
-                voids_approvals: false,
-                managed: Some(ManagedName::Grant(grant)),
-            },
+            Self::Bind(grant, _) | Self::RemoveServer(grant, _) | Self::Isolate(grant, _) => {
+                Consequences {
+                    user: None,
+                    gives: None,
+                    voids_approvals: false,
+                    managed: Some(ManagedName::Grant(grant)),
+                }
+            }
             Self::Revoke { .. } | Self::Rotate(_) | Self::EndRequested(_) => {
                 Consequences { user: None, gives: None, voids_approvals: false, managed: None }
             }

@@ -11,7 +11,7 @@ use super::rules::{
 use crate::State;
 use crate::audit::baseline_cursor::BaselineCursor;
 use crate::command::TwoPersonMode::{Always, Everything, Loosens};
-use crate::command::{GuardrailScope, TeamObject};
+use crate::command::{GuardrailScope, TeamObject, TeamReach};
 use crate::errors::TeamFault;
 use crate::rows::TeamRow;
 use crate::teams::check::{TeamCheck, TeamCheckResult};
@@ -23,6 +23,7 @@ pub enum TeamChange<'a> {
         description: &'a str,
     },
     Remove(&'a str),
+    Reach(&'a str, TeamReach),
     Move {
         objects: &'a [TeamObject],
         to: Option<&'a str>,
@@ -41,7 +42,7 @@ pub enum TeamChange<'a> {
 impl<'a> ChangeRules<'a> for TeamChange<'a> {
     fn approval(&self, state: &State) -> ApprovalClass {
         match *self {
-            Self::Put { .. } | Self::Remove(_) => WaitsFrom(Everything),
+            Self::Put { .. } | Self::Remove(_) | Self::Reach(..) => WaitsFrom(Everything),
             // A server can leave its team's guardrails behind.
             Self::Move { .. } => WaitsFrom(Loosens),
             Self::Guardrail { policy, scopes } => {
@@ -55,6 +56,7 @@ impl<'a> ChangeRules<'a> for TeamChange<'a> {
         match *self {
             Self::Put { .. }
             | Self::Remove(_)
+            | Self::Reach(..)
             | Self::Move { .. }
             | Self::Guardrail { .. }
             | Self::Attach { .. } => Err(TeamFault::Central),
@@ -63,7 +65,7 @@ impl<'a> ChangeRules<'a> for TeamChange<'a> {
 
     fn consequences(&self) -> Consequences<'a> {
         match *self {
-            Self::Put { name, .. } => Consequences {
+            Self::Put { name, .. } | Self::Reach(name, _) => Consequences {
                 user: None,
                 gives: None,
                 voids_approvals: false,

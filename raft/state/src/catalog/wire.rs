@@ -19,9 +19,9 @@ use super::teams::TeamChange;
 use super::tools::ToolChange;
 use super::users::UserChange;
 use crate::command::{
-    AdminCommand, Command, ConsoleCommand, ExportCommand, KnownCommand, Micros, OAuthCommand,
-    PartCommand, Pruned, RecoveryCommand, SenderCommand, ShadowCommand, TeamCommand, ToolCommand,
-    UserCommand, VaultCommand,
+    AccessCommand, AdminCommand, Command, ConsoleCommand, ExportCommand, KnownCommand, Micros,
+    OAuthCommand, PartCommand, Pruned, RecoveryCommand, SenderCommand, ShadowCommand, TeamCommand,
+    ToolCommand, UserCommand, VaultCommand,
 };
 
 const ROUTINE: StateChange<'static> = StateChange::Cluster(ClusterChange::Routine);
@@ -42,6 +42,7 @@ pub(crate) fn is_brief(command: &Command) -> bool {
         | Command::Version { .. }
         | Command::ServerKeysMove(..)
         | Command::Recovery(_)
+        | Command::Reach(_)
         | Command::User(_)
         | Command::Vault(_)
         | Command::Team(_) => false,
@@ -110,6 +111,7 @@ impl<'a> StateChange<'a> {
                     Self::Cluster(ClusterChange::MarkReset(name))
                 }
             },
+            Command::Reach(command) => Self::of_access(command),
             Command::JoinTokenPut(put) => Self::Cluster(ClusterChange::JoinToken(put)),
             Command::ServerPut(put) => Self::Server(ServerChange::Put(put, None)),
             Command::ServerRemove { server, .. } => Self::Server(ServerChange::Remove(*server)),
@@ -149,6 +151,20 @@ impl<'a> StateChange<'a> {
             Command::Tools(inner) => Self::of_tools(inner),
             Command::User(inner) => Self::of_user(inner),
             Command::Vault(inner) => Self::of_vault(inner),
+        }
+    }
+
+    fn of_access(command: &'a AccessCommand) -> Self {
+        match command {
+            AccessCommand::Isolate { grant, is_isolated, .. } => {
+                Self::Grant(GrantChange::Isolate(*grant, *is_isolated))
+            }
+            AccessCommand::TeamReachPut { team, reach, .. } => {
+                Self::Team(TeamChange::Reach(team, *reach))
+            }
+            // It only keeps a restriction for longer.
+            AccessCommand::NamedInFiles(_) => ROUTINE,
+            AccessCommand::Restore(_) => RESTORE,
         }
     }
 

@@ -119,9 +119,9 @@ impl State {
             ToolCommand::RolePut { actor, staff, replaces } => {
                 self.role_put(entry, &actor, staff, replaces)
             }
-            ToolCommand::RoleRemove { actor, user } => self
-                .check_approver_removable(&user)
-                .map(|()| self.role_remove(entry, &actor, &user)),
+            ToolCommand::RoleRemove { actor, user } => {
+                self.remove_role_by_command(entry, &actor, &user)
+            }
             ToolCommand::Decide { user, request, refusal } => {
                 self.decide(entry, user, &request, ApproverRuling::of(refusal.as_deref()), None)
             }

@@ -11,7 +11,8 @@ use crate::audit::text;
 use crate::cluster::genesis::too_large;
 use crate::command::GrantOption;
 use crate::command::{
-    GARBAGE_COLLECTION, GRANT_PARTS, GrantId, GrantPut, GrantRotate, ServerId, SignInEnd,
+    GARBAGE_COLLECTION, GRANT_PARTS, GrantId, GrantPut, GrantRotate, RemovedAccess, ServerId,
+    SignInEnd,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
@@ -67,6 +68,11 @@ impl State {
         if let Some(grant) = holder.filter(|id| **id != put.grant).copied() {
             return CommandResult::LabelTaken { grant };
         }
+        let new_owner = put.owner.as_deref().filter(|_| old.is_none_or(|it| it.owner != put.owner));
+        if let Some(Err(rejection)) = new_owner.map(|it| self.check_not_offboarded(&put.actor, it))
+        {
+            return rejection.into();
+        }
         if old.is_none() && self.is_full(Bound::Grants) {
             return self.full(Bound::Grants);
         }
@@ -91,6 +97,10 @@ impl State {
             return CommandResult::Put { revision, changed: false };
         }
         grant.revision = revision.saturating_add(1);
+        if revision == 0 {
+            self.forget_removal(entry, RemovedAccess::Grant(grant.label.clone()));
+            self.forget_server_removal(entry, &grant, grant.server);
+        }
         self.grant_change(entry, &put.actor, AdminAction::GrantPut, grant)
     }
 

@@ -273,6 +273,7 @@ impl State {
         row.parts.push((prefix, new.id));
         row.parts.sort();
         entry.touch(self.parts.insert(row));
+        self.forget_server_removal(entry, &grant, new.server);
         if is_own {
             return Ok(self.record_endpoint(entry, actor, &grant, before));
         }
@@ -302,6 +303,7 @@ impl State {
         let (mut grant, mut row) = self.parts_to_change(id)?;
         let part = self.parts_of(&grant).find(|(_, one)| one.server == server);
         let part = part.ok_or(CommandResult::NotFound)?.1.id;
+        self.remember_server_removal(entry, &grant, server);
         if part != id {
             return Ok(self.grant_revoke(entry, actor, part, None));
         }

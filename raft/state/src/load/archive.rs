@@ -164,7 +164,8 @@ pub(super) fn place(row: &Row) -> ArchivePlace {
         | RowKind::SsoUser
         | RowKind::User => ArchivePlace::Private,
         // Apart from counters and the hashes of random tokens, records have all of these too.
-        RowKind::ChangeControl
+        RowKind::Access
+        | RowKind::ChangeControl
         | RowKind::Cluster
         | RowKind::Counter
         | RowKind::Denials

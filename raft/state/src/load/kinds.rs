@@ -63,6 +63,8 @@ pub enum RowKind {
     Denials,
     /// The SCIM setting, or a provisioned user, group or membership.
     Scim,
+    /// A removal of access, a role token to rotate, or what a team may do beyond the default.
+    Access,
     /// A setting other than the two-person setting.
     Setting,
     /// The team of an object, or the guardrails on some servers.
@@ -143,6 +145,7 @@ pub(super) fn kind(row: &Row) -> RowKind {
         Row::Destination(_) => RowKind::Destination,
         Row::LegalHold(_) => RowKind::LegalHold,
         Row::Scim(_) => RowKind::Scim,
+        Row::Access(_) => RowKind::Access,
         Row::Lock(_) => RowKind::Lock,
         Row::Mark(_) => RowKind::Mark,
         Row::Check(_) => RowKind::Check,

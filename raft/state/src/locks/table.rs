@@ -119,8 +119,17 @@ impl LockTable {
         }
     }
 
-    /// The first active lock that matches the request.
-    pub(super) fn matching(&self, request: &LockedRequest<'_>, now: Micros) -> Option<&StoredLock> {
+    /// The locks that name this user, and no grant.
+    pub(super) fn of_user(&self, user: UserId) -> impl Iterator<Item = &StoredLock> {
+        self.by_user.get(&user).into_iter().flatten().filter_map(|id| self.get(*id))
+    }
+
+    /// The active locks that match the request.
+    pub(super) fn matching(
+        &self,
+        request: &LockedRequest<'_>,
+        now: Micros,
+    ) -> impl Iterator<Item = &StoredLock> {
         let [grant, parent] = request.grants;
         let candidates = [
             self.by_server.get(&None),
@@ -130,8 +139,8 @@ impl LockTable {
             parent.and_then(|grant| self.by_grant.get(&grant)),
             grant.and_then(|grant| self.by_grant.get(&grant)),
         ];
-        let mut locks = candidates.into_iter().flatten().flatten().filter_map(|id| self.get(*id));
-        locks.find(|lock| lock.is_active(now) && request.matches(&lock.terms.target))
+        let locks = candidates.into_iter().flatten().flatten().filter_map(|id| self.get(*id));
+        locks.filter(move |lock| lock.is_active(now) && request.matches(&lock.terms.target))
     }
 
     /// Up to `most` locks that have expired at `now`, earliest first.

@@ -1,12 +1,16 @@
-//! The groups of rows whose encoding is their key.
+//! The groups of rows that share the first byte of their keys.
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::Row;
-use crate::command::{GuardrailScope, Label, PolicyMark, ScimId, SetHolder, TeamObject, ValueHash};
+use super::{Row, joined};
+use crate::command::{
+    GrantId, GuardrailScope, Label, PolicyMark, RemovedAccess, ScimId, SetHolder, SignInId,
+    TeamObject, TokenHash, UsedProof, ValueHash,
+};
 
 /// A row about teams. Its encoding is its key: append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,5 +58,41 @@ pub(crate) enum KnownRow {
 impl From<KnownRow> for Row {
     fn from(row: KnownRow) -> Self {
         Self::Known(Box::new(row))
+    }
+}
+
+/// A row about the senders of tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SenderRow {
+    Binding(GrantId),
+    Key(SignInId),
+    Proof(UsedProof),
+    Assertion(SignInId),
+}
+
+impl SenderRow {
+    pub(super) fn key(self) -> Vec<u8> {
+        match self {
+            Self::Binding(grant) => joined(b'b', &grant.0),
+            Self::Key(id) => joined(b'k', &id.0),
+            Self::Assertion(id) => joined(b'a', &id.0),
+            Self::Proof(UsedProof { until, hash }) => {
+                joined(b'p', &[&until.0.to_be_bytes()[..], &hash].concat())
+            }
+        }
+    }
+}
+
+/// A row about access. Its encoding is its key: append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum ReachRow {
+    Removal(RemovedAccess),
+    SeenToken(TokenHash),
+    TeamReach(String),
+}
+
+impl From<ReachRow> for Row {
+    fn from(row: ReachRow) -> Self {
+        Self::Access(Box::new(row))
     }
 }

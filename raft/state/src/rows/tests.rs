@@ -6,7 +6,7 @@ use alloc::string::String;
 use super::console::ConsoleRow as Console;
 use super::oauth::OAuthRow as OAuth;
 use super::tools::ToolRow as Tools;
-use super::{CounterKey, KnownRow, Row, SenderRow};
+use super::{CounterKey, KnownRow, ReachRow, Row, SenderRow};
 use crate::Account;
 use crate::command::ValueHash;
 use crate::command::{
@@ -61,7 +61,7 @@ fn rows_keep_the_order_in_which_writes_are_hashed() {
         Row::Software(server),
         Row::Issuer(name()), Row::LogKeyChanges, Row::Evicted,
         Row::Mark(Box::new((CallId([0; 16]), ValueHash([0; 16])))), Row::Check(name()),
-        Row::Managed(name()), Row::Recovery,
+        Row::Managed(name()), Row::Recovery, ReachRow::TeamReach(name()).into(),
     ];
     for (row, next) in rows.iter().zip(rows.iter().skip(1)) {
         assert!(row < next, "{row:?} must come before {next:?}");

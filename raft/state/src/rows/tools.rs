@@ -88,7 +88,7 @@ pub struct ApprovalTerms {
     pub target: [u8; 32],
     /// The call that is using the approval. It is in flight, or its server has asked for input.
     pub used_by: Option<CallId>,
-    /// The message for the agent from the approver who rejected the request.
+    /// The message for the agent from the approver who rejected the request, or why it is void.
     pub message: Option<String>,
 }
 

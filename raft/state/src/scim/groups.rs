@@ -11,11 +11,13 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
-use crate::command::{ScimGroup, ScimGroupChange, ScimId, ScimRecord};
+use crate::command::{
+    AccessRemoval, RemovedAccess, ScimGroup, ScimGroupChange, ScimId, ScimRecord,
+};
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::rows::ScimRow;
 use crate::topics::Topic;
-use crate::{State, limits};
+use crate::{State, UserKey, limits};
 
 /// As many IDs as fit in one field of a record.
 const MEMBERS_PER_RECORD: usize = 15;
@@ -64,14 +66,21 @@ impl State {
         } else if added.is_empty() && removed.is_empty() {
             return Ok(UNCHANGED);
         }
-        if old.is_some_and(|old| old.display_name != group.display_name) {
-            // Groups are mapped by their names.
-            entry.changed.insert(Topic::SsoAccess);
+        let old_name = old.as_ref().map(|old| &*old.display_name);
+        if old_name != Some(name) {
+            // Groups are mapped by their names. A new one replaces the claims about it.
+            if old_name.is_some() || self.scim.mapping.contains_key(&UserKey::of(name)) {
+                entry.changed.insert(Topic::SsoAccess);
+            }
+            old_name.into_iter().for_each(|it| self.note_membership_end(entry, it, None));
+            self.forget_removal(entry, membership(name, None));
         }
         for user in &removed {
+            self.note_membership_end(entry, name, Some(*user));
             entry.touch(self.scim.remove_member(id, *user));
         }
         for user in &added {
+            self.forget_removal(entry, membership(name, Some(*user)));
             entry.touch(self.scim.insert(ScimRecord::Member(id, *user)));
         }
         self.record_members(entry, &group, &removed, false);
@@ -79,6 +88,15 @@ impl State {
         group.modified = entry.t;
         entry.touch(self.scim.insert(ScimRecord::Group(group)));
         Ok(DONE)
+    }
+
+    /// Remembers that a member or a whole group is gone, so that an older claim no longer counts.
+    fn note_membership_end(&mut self, entry: &mut Entry, group: &str, user: Option<ScimId>) {
+        if self.scim.mapping.contains_key(&UserKey::of(group)) {
+            let access = membership(group, user);
+            let removal = AccessRemoval { access, time: entry.t, is_in_files: false };
+            self.remember_removal(entry, removal);
+        }
     }
 
     /// The users who join the group, and those who leave it.
@@ -133,6 +151,8 @@ impl State {
             entry.touch(self.scim.remove_member(id, user));
         }
         entry.touch(ScimRow::Group(id).into());
+        entry.changed.insert(Topic::SsoAccess);
+        self.note_membership_end(entry, &group.display_name, None);
         let fields = (group_fields(Some(&group)), Vec::new());
         let event = AdminEvent {
             actor: SCIM_ACTOR,
@@ -149,6 +169,10 @@ impl State {
             entry.touch(self.scim.remove_member(group, user));
         }
     }
+}
+
+fn membership(group: &str, user: Option<ScimId>) -> RemovedAccess {
+    RemovedAccess::Membership { group: UserKey::of(group).into(), user }
 }
 
 fn group_fields(group: Option<&ScimGroup>) -> DescribedFields {

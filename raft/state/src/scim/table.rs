@@ -20,7 +20,11 @@ pub(crate) struct ScimTables {
     /// Each user with each of their groups.
     memberships: KeyTable<(ScimId, ScimId)>,
     /// The setting's mapping, by display name. Empty while SCIM is off.
-    pub(super) mapping: StateTable<UserKey, String>,
+    pub(crate) mapping: StateTable<UserKey, String>,
+    /// The reverse of `mapping`.
+    mapped_from: KeyTable<(String, UserKey)>,
+    /// The keys of `mapping` for which no group exists.
+    pub(crate) absent: KeyTable<UserKey>,
     /// All names of the users who are not active.
     pub(super) suspended: KeyTable<UserKey>,
     users_by_name: InlineTable<UserKey, ScimId>,
@@ -62,6 +66,7 @@ impl ScimTables {
                 let mapping = setting.groups.iter().filter(|_| setting.is_enabled);
                 let mapping = mapping.map(|(group, name)| (UserKey::of(group), name.clone()));
                 self.mapping = mapping.collect();
+                self.index_mapping();
                 self.setting = Some(Arc::new(setting));
                 ScimRow::Setting
             }
@@ -79,7 +84,9 @@ impl ScimTables {
             ScimRecord::Group(group) => {
                 let (id, external) = (group.id, group.external_id.clone());
                 self.remove_group(id);
-                self.groups_by_name.insert(UserKey::of(&group.display_name), id);
+                let key = UserKey::of(&group.display_name);
+                self.absent.remove(&key);
+                self.groups_by_name.insert(key, id);
                 self.by_external_id.extend(external.map(|it| (it, id)));
                 self.groups.insert(id, group);
                 ScimRow::Group(id)
@@ -96,6 +103,24 @@ impl ScimTables {
         })
     }
 
+    fn index_mapping(&mut self) {
+        self.mapped_from = KeyTable::default();
+        self.absent = KeyTable::default();
+        for (group, name) in self.mapping.iter() {
+            self.mapped_from.insert((name.clone(), group.clone()));
+            self.absent.set(group.clone(), !self.groups_by_name.contains_key(group));
+        }
+    }
+
+    /// The display names of the groups that are mapped to this name.
+    pub(crate) fn groups_mapped_to<'s>(
+        &'s self,
+        name: &'s str,
+    ) -> impl Iterator<Item = &'s UserKey> {
+        let later = self.mapped_from.range((name.into(), UserKey::of(""))..);
+        later.take_while(move |(found, _)| found == name).map(|(_, group)| group)
+    }
+
     pub(super) fn remove_user(&mut self, id: ScimId) -> Option<ScimUser> {
         let user = self.users.remove(&id)?;
         for key in user.names.iter().map(|name| UserKey::of(name)) {
@@ -110,7 +135,9 @@ impl ScimTables {
 
     pub(super) fn remove_group(&mut self, id: ScimId) -> Option<ScimGroup> {
         let group = self.groups.remove(&id)?;
-        self.groups_by_name.remove(&UserKey::of(&group.display_name));
+        let key = UserKey::of(&group.display_name);
+        self.groups_by_name.remove(&key);
+        self.absent.set(key.clone(), self.mapping.contains_key(&key));
         if let Some(external) = group.external_id.clone() {
             self.by_external_id.remove(&(external, id));
         }

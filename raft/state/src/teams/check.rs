@@ -102,7 +102,9 @@ impl<'a> TeamCheck<'a> {
     /// Access for a user outside the groups to which the team is limited needs the centre.
     pub(crate) fn gives_access_to(&mut self, user: &str) {
         let groups = self.state.groups_for_rules(Some(user)).unwrap_or_default();
-        self.needs_central |= !self.state.may_team_give_access(self.name, &groups);
+        // Only its user can collect a grant's token, so a team without listed groups may offer one.
+        let has_limit = self.state.groups_of_team(self.name).is_some();
+        self.needs_central |= has_limit && !self.state.may_team_give_access(self.name, &groups);
     }
 
     /// A lock of the team. One from before a move stops calls that are no longer the team's.

@@ -43,6 +43,7 @@ impl State {
         view.console.control = self.console.control.clone();
         view.teams.descriptions.share(&self.teams.descriptions, &team.into());
         view.teams.namespaces.share(&self.teams.namespaces, &team.into());
+        view.access.team_reach.share(&self.access.team_reach, &team.into());
         for object in self.objects_of(team) {
             view.teams.owners.insert(object.clone(), team.into());
             match object {

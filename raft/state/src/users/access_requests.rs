@@ -20,7 +20,7 @@ impl Grant {
     pub fn requested(&self) -> Option<&RequestedAccess> {
         self.options.iter().find_map(|option| match option {
             GrantOption::Requested(access) => Some(access),
-            GrantOption::Issuer(_) => None,
+            GrantOption::Issuer(_) | GrantOption::Isolated(_) => None,
         })
     }
 

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use tollbook_audit::actions::AdminAction;
 
-use super::names::{USER_KEYS, may_be_same_user};
+use super::names::{USER_KEYS, UserKey, may_be_same_user};
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CHANGE_SETS, GrantId, Permission, RoleAssignment, ScopedRole, TokenHash};
-use crate::command::{FurtherRole, ServerId, StaffRole};
+use crate::command::{FurtherRole, RemovedAccess, ServerId, StaffRole};
 use crate::dispatch::tools::ToolTables;
 use crate::effects::{Bound, CommandResult};
 use crate::rows::Row;
@@ -242,7 +242,13 @@ impl State {
         }
         match self.role_assignment_of(&staff.user) {
             Some(known) => staff.user.clone_from(&known.user),
-            None => self.make_room_for_role(entry)?,
+            None => {
+                self.check_not_offboarded(actor, &staff.user)?;
+                self.make_room_for_role(entry)?;
+            }
+        }
+        if !is_from_sso {
+            self.forget_removal(entry, RemovedAccess::Role(UserKey::of(&staff.user).into()));
         }
         let (user, role) = (staff.user.clone(), staff.role);
         self.register_user(entry, &user, None);

@@ -29,6 +29,27 @@ impl Grant {
     pub fn is_of_sign_ins(&self) -> bool {
         self.token == NO_TOKEN
     }
+
+    /// What a user's SSO grant for a server will be after their first sign-in, apart from its ID
+    /// and name.
+    #[must_use]
+    pub fn of_future_sign_in(owner: &str, server: ServerId, policy: &str, now: Micros) -> Self {
+        Self {
+            id: GrantId([b'0'; 12]),
+            label: String::new(),
+            owner: Some(owner.into()),
+            server,
+            policy: Some(policy.into()),
+            token: NO_TOKEN,
+            former: None,
+            not_before: None,
+            expires: None,
+            created: now,
+            revoked_at: None,
+            revision: 0,
+            options: Vec::new(),
+        }
+    }
 }
 
 impl OAuthTables {

@@ -129,6 +129,7 @@ impl State {
             self.described_change(entry, &fields, &change);
             self.record_text(entry, "sso_rules", &digest(&text), &text);
             self.replace_rules(entry, SignInRules { text, revision });
+            self.limit_teams_to_their_groups(entry, actor);
         }
         Ok(CommandResult::Put { revision, changed })
     }

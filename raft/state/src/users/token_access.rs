@@ -8,16 +8,20 @@ use alloc::vec::Vec;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::groups::Memberships;
 use super::names::UserKey;
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::command::SsoUser;
 use crate::command::{
-    CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, RELEASE_1_2, ServerId,
+    CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, RELEASE_1_2,
+    RELEASE_2_0, ServerId,
 };
 use crate::rows::{Row, SignInRules};
 use crate::{Bound, Grant, Server};
 
+/// In `team_groups`, stands for every user.
+const EVERYONE: &str = "*";
 /// The provider's settings that decide who a user is, and in which groups.
 const IDENTITY: [&str; 6] =
     ["issuer", "client_id", "owner", "groups", "missing_groups", "trust_email"];
@@ -28,7 +32,7 @@ pub(crate) struct AccessRules {
     #[serde(default)]
     provider: BTreeMap<String, Value>,
     grants: Vec<AccessRule>,
-    /// For the teams that have a limit: the groups to whose members they may give access.
+    /// For each team: the groups to whose members it may give access.
     #[serde(default)]
     team_groups: BTreeMap<String, Vec<String>>,
     #[serde(default)]
@@ -59,6 +63,8 @@ struct RequestTerms {
     max: String,
     description: Option<String>,
 }
+
+type FirstRules<'s> = BTreeMap<ServerId, (&'s AccessRule, &'s Server)>;
 
 /// Access that an SSO grant rule offers to a user on request.
 #[derive(Clone, Copy, Debug)]
@@ -161,24 +167,33 @@ impl State {
         }
     }
 
-    /// The groups to whose members a team may give access. `None` if it has no such limit.
+    /// The groups to whose members a team may give access. `None` if the centre has listed none.
     #[must_use]
     pub fn groups_of_team(&self, team: &str) -> Option<&[String]> {
         Some(self.oauth.access.as_ref()?.team_groups.get(team)?)
     }
 
-    pub(crate) fn may_team_give_access(&self, team: &str, groups: &[String]) -> bool {
-        self.groups_of_team(team).is_none_or(|limit| groups.iter().any(|it| limit.contains(it)))
+    /// Whether the team's SSO rules can match anybody.
+    #[must_use]
+    pub fn may_team_reach_users(&self, team: &str) -> bool {
+        self.may_team_give_access(team, self.groups_of_team(team).unwrap_or_default())
     }
 
-    /// The grant rules that match a user, in order, with their servers. A provisioned user's SCIM
-    /// groups replace `groups`.
+    pub(crate) fn may_team_give_access(&self, team: &str, groups: &[String]) -> bool {
+        let is_by_default = self.version() < RELEASE_2_0;
+        match self.groups_of_team(team) {
+            Some(limit) => {
+                limit.iter().any(|it| groups.contains(it) || (it == EVERYONE && !is_by_default))
+            }
+            None => is_by_default || self.team_reach(team).has_all_users,
+        }
+    }
+
+    /// The grant rules that match a user who is in these groups, in order, with their servers.
     fn rules_of(&self, owner: &str, groups: &[String]) -> Vec<(&AccessRule, &Server)> {
         let Some(rules) = &self.oauth.access else {
             return Vec::new();
         };
-        let provisioned = self.provisioned_groups(owner);
-        let groups = provisioned.as_deref().unwrap_or(groups);
         let of_groups = groups.iter().filter_map(|group| rules.by_group.get(group)).flatten();
         let named = rules.by_owner.get(&UserKey::of(owner)).into_iter().flatten();
         let named = named.filter(|(_, name)| self.is_same_user(name, owner));
@@ -213,14 +228,56 @@ impl State {
         self.policy(&rule.policy).is_none() || !self.may_rule_use_policy(rule, server)
     }
 
-    /// For each server, the first matching rule that needs no request. If that rule is broken, the
-    /// user has no access, because a later rule could give them more.
-    fn standing_rules(&self, owner: &str, groups: &[String]) -> BTreeMap<ServerId, &AccessRule> {
+    /// For each server, the first matching rule that needs no request.
+    fn first_rules(&self, owner: &str, groups: &[String]) -> FirstRules<'_> {
         let mut first = BTreeMap::new();
         for (rule, server) in self.rules_of(owner, groups) {
             if rule.request.is_none() {
                 first.entry(server.id).or_insert((rule, server));
             }
+        }
+        first
+    }
+
+    /// The servers on which a membership that is not known could give the user another policy.
+    fn doubtful_among(
+        &self,
+        first: &FirstRules<'_>,
+        owner: &str,
+        groups: &Memberships,
+    ) -> BTreeSet<ServerId> {
+        let Some(rules) = self.oauth.access.as_ref().filter(|_| groups.has_doubt()) else {
+            return BTreeSet::new();
+        };
+        let named = rules.by_group.keys();
+        let possible = named.filter(|it| groups.is_unknown || groups.doubtful.contains(*it));
+        let possible = Vec::from_iter(possible.chain(&groups.certain).cloned());
+        let mut open = first.clone();
+        let mut doubtful = BTreeSet::new();
+        for (rule, server) in self.rules_of(owner, &possible) {
+            let Some((certain, _)) = open.get(&server.id).filter(|_| rule.request.is_none()) else {
+                continue;
+            };
+            if core::ptr::eq(rule, *certain) {
+                open.remove(&server.id);
+            } else if rule.policy != certain.policy {
+                doubtful.insert(server.id);
+            }
+        }
+        doubtful
+    }
+
+    /// If a server's first rule is broken or not known, the user has no access, because a later
+    /// rule could give them more.
+    fn standing_rules(
+        &self,
+        owner: &str,
+        claim: Option<&[String]>,
+    ) -> BTreeMap<ServerId, &AccessRule> {
+        let groups = self.memberships(owner, claim);
+        let mut first = self.first_rules(owner, &groups.certain);
+        for server in self.doubtful_among(&first, owner, &groups) {
+            first.remove(&server);
         }
         // The oldest members compare a token's access with that of a broken rule too.
         let is_ignored = self.version() < IDENTITY_VERSION;
@@ -228,16 +285,32 @@ impl State {
         first.into_iter().map(|(server, (rule, _))| (server, rule)).collect()
     }
 
-    /// The policy that the rules give a user with these groups on each server, without a request.
+    /// The policy that the rules give a user with this claim on each server, without a request.
     #[must_use]
-    pub fn standing_access(&self, owner: &str, groups: &[String]) -> BTreeMap<ServerId, &str> {
-        let rules = self.standing_rules(owner, groups).into_iter();
+    pub fn standing_access(&self, owner: &str, claim: &[String]) -> BTreeMap<ServerId, &str> {
+        let rules = self.standing_rules(owner, self.known_claim(claim)).into_iter();
         rules.map(|(server, rule)| (server, &*rule.policy)).collect()
+    }
+
+    /// The servers that a user with this claim does not get, or on which their policies cannot
+    /// decide, only because some of their groups are not known.
+    #[must_use]
+    pub fn servers_needing_groups(&self, owner: &str, claim: &[String]) -> BTreeSet<ServerId> {
+        let groups = self.memberships(owner, self.known_claim(claim));
+        let first = self.first_rules(owner, &groups.certain);
+        let mut servers = self.doubtful_among(&first, owner, &groups);
+        let reads_groups = |(id, (rule, _)): &(&ServerId, &(&AccessRule, &Server))| {
+            let mut policies =
+                self.policy(&rule.policy).into_iter().chain(self.guardrails_on(**id));
+            groups.is_unknown && policies.any(|policy| policy.text.contains("\"user.groups\""))
+        };
+        servers.extend(first.iter().filter(reads_groups).map(|(id, _)| *id));
+        servers
     }
 
     pub(crate) fn standing_policy(&self, user: &str, server: ServerId) -> Option<&str> {
         let user = self.sso_user(user)?;
-        self.standing_access(&user.owner, &user.groups).remove(&server)
+        Some(&self.standing_rules(&user.owner, self.claim_of(user)).remove(&server)?.policy)
     }
 
     /// What a user can request. For each server and policy, the first rule decides.
@@ -245,7 +318,10 @@ impl State {
     pub fn access_offers(&self, user: &str) -> Vec<AccessOffer<'_>> {
         let user = self.sso_user(user).filter(|user| !user.removed);
         let mut offers: Vec<AccessOffer<'_>> = Vec::new();
-        for (rule, server) in user.into_iter().flat_map(|it| self.rules_of(&it.owner, &it.groups)) {
+        let rules_of = |user: &SsoUser| {
+            self.rules_of(&user.owner, &self.memberships(&user.owner, self.claim_of(user)).certain)
+        };
+        for (rule, server) in user.into_iter().flat_map(rules_of) {
             if let Some(terms) = &rule.request
                 && !self.is_broken(rule, server)
                 && !offers.iter().any(|it| it.server.id == server.id && it.policy == rule.policy)
@@ -276,7 +352,7 @@ impl State {
     fn compare_access(&self, grant: &GrantId) -> Option<Vec<ServerId>> {
         let grant = self.grant(grant)?;
         let user = self.sso_user(grant.owner.as_deref()?)?;
-        let mut rules = self.standing_rules(&user.owner, &user.groups);
+        let mut rules = self.standing_rules(&user.owner, self.claim_of(user));
         rules.retain(|server, _| self.would_cover(grant, user, *server));
         let mut given =
             BTreeMap::from_iter(rules.iter().map(|(id, rule)| (*id, Some(&rule.policy))));

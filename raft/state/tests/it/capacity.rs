@@ -6,7 +6,7 @@ use serde_json::json;
 
 use tollbook_state::command::{
     AuthorizationCode, Command, CredentialPut, GrantId, HookFactKind, OAuthCommand, PartCommand,
-    RELEASE_1_1, RELEASE_1_2, ServerId, SignedIn,
+    RELEASE_1_1, RELEASE_1_2, RELEASE_2_0, RemovedAccess, ServerId, SignedIn,
 };
 use tollbook_state::{Bound, CommandResult, LimitUse, PROVIDER_TOKENS, Rejection, limits};
 
@@ -25,6 +25,9 @@ fn use_of(world: &World, bound: Bound) -> LimitUse {
 fn is_stored(world: &World, bound: Bound, step: u8) -> bool {
     if bound == Bound::HookFacts {
         return world.state.hook_fact(&hooks::key(HookFactKind::Call, step.into())).is_some();
+    }
+    if bound == Bound::Removals {
+        return world.state.removal_of(&RemovedAccess::Grant(format!("new-{step}"))).is_some();
     }
     world.rows.keys().any(|key| key.ends_with(&[step; 16]))
 }
@@ -72,7 +75,7 @@ fn fill(mut world: World, bound: Bound) {
 
 #[test]
 fn every_limit_warns_before_it_refuses_or_displaces() {
-    let world = prepared(RELEASE_1_2);
+    let world = prepared(RELEASE_2_0);
     // A thread for each limit reports all that fail.
     std::thread::scope(|scope| {
         for bound in Bound::ALL {

@@ -350,6 +350,7 @@ pub(crate) fn all_commands() -> impl Iterator<Item = (&'static str, Command)> {
         .chain(crate::sandbox::process_commands())
         .chain(crate::upgrade::commands())
         .chain(crate::recovery::commands())
+        .chain(crate::access::commands())
         .chain(crate::software::commands())
         .chain(crate::scim::commands())
         .chain(crate::reviews::commands())
@@ -395,6 +396,7 @@ fn every_command_is_read_as_it_was_written() {
             | Command::ProcessRestart { .. }
             | Command::ServerKeysMove(..)
             | Command::Recovery(_)
+            | Command::Reach(_)
             | Command::GrantRevoke { .. }
             | Command::Intent(_)
             | Command::Outcome(_)
@@ -610,6 +612,7 @@ fn every_row_is_read_as_it_was_written() {
         .chain(crate::plans::rows())
         .chain(crate::marks::rows())
         .chain(crate::recovery::rows())
+        .chain(crate::access::rows())
         .chain(crate::approvals::rows())
         .chain(crate::change_sets::annotation_rows())
     {

@@ -2,6 +2,7 @@
 //! again and compared.
 
 #[cfg(test)]
+mod access;
 mod admission;
 #[cfg(test)]
 mod approvals;

@@ -217,7 +217,8 @@ fn a_refusal_is_stored_until_a_write_for_the_same_user_succeeds() {
 fn provisioning_wakes_only_the_streams_that_it_can_affect() {
     let mut world = provisioned();
     assert!(!world.wakes_stream(user(2, 0, "Ben", true)));
-    assert!(!world.wakes_stream(group(Some("Helpdesk"), &[(2, true)])));
+    assert!(world.wakes_stream(group(Some("Helpdesk"), &[])));
+    assert!(!world.wakes_stream(group(None, &[(2, true)])));
     assert!(!world.wakes_stream(user(2, 1, "Ben", false)));
     assert!(world.wakes_stream(group(None, &[(1, true)])));
     let change = ScimGroupChange { display_name: Some("Desk".into()), ..Default::default() };

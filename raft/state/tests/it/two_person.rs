@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 use tollbook_state::command::CheckCommand;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
-    Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand, KnownCommand,
-    LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0, RecoveryCommand,
-    STALE_CHANGES, ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand,
-    TwoPersonMode, UserCommand, VaultCommand,
+    AccessCommand, Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand,
+    KnownCommand, LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0,
+    RecoveryCommand, STALE_CHANGES, ScimCommand, SenderCommand, ShadowCommand, StaffRole,
+    ToolCommand, TwoPersonMode, UserCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult};
 
@@ -38,7 +38,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Known.Learn Known.Decide HookPut Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
     Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove
-    DenialsCounted Recovery.LossFound Recovery.MarksLost Recovery.CaRotation";
+    DenialsCounted Recovery.LossFound Recovery.MarksLost Recovery.CaRotation Reach.NamedInFiles";
 const BREAK_GLASS: &str = "Console.Force Lock.BreakGlass";
 const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut CountersPut Erase Prune
     PruneBefore KeyChange CapturePut Vault.CredentialPut OAuth.RulesPut OAuth.SsoUserRestore
@@ -51,10 +51,11 @@ const WAIT: &str = "ServerPut PolicyPut GrantPut GrantRotate JoinTokenPut Counte
     Scim.Configure Scim.TokenPut Scim.Forget Scim.Restore
     Known.SuppliedRestore SoftwareRestore Issuer.Put GrantPutWith Admin.RolesAssign
     Team.Put Team.Remove Team.Move Team.GuardrailPut Team.SsoRulesPut Check.Put MarksRestore
-    Team.GuardrailAttach Team.NamespacesRestore Recovery.MarkReset";
-const GROUPS: [&str; 17] = [
-    "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Recovery",
-    "Scim", "Sender", "Shadow", "Team", "Tools", "User", "Vault",
+    Team.GuardrailAttach Team.NamespacesRestore Recovery.MarkReset
+    Reach.Isolate Reach.TeamReachPut Reach.Restore";
+const GROUPS: [&str; 18] = [
+    "Admin", "Check", "Console", "Export", "Issuer", "Known", "Lock", "OAuth", "Parts", "Reach",
+    "Recovery", "Scim", "Sender", "Shadow", "Team", "Tools", "User", "Vault",
 ];
 
 /// The administrator `root`, and the approvers `bob` and `cat`.
@@ -105,6 +106,7 @@ fn every_command_is_classified_and_one_administrator_cannot_apply_those_that_wai
     let mut all = BTreeSet::from_iter(
         [
             variants::<Command>(""),
+            variants::<AccessCommand>("Reach."),
             variants::<AdminCommand>("Admin."),
             variants::<ConsoleCommand>("Console."),
             variants::<ExportCommand>("Export."),

@@ -48,7 +48,7 @@ fn plain_http(state: &State) -> Option<ReachOrigin> {
     state.server(&SERVER).unwrap().upstream.plain_http()
 }
 
-fn capture(limit_bytes: u32) -> Command {
+pub(crate) fn capture(limit_bytes: u32) -> Command {
     let setting = CaptureSetting { level: CaptureLevel::All, limit_bytes, retention_us: HOUR };
     Command::CapturePut { actor: "admin".into(), setting }
 }

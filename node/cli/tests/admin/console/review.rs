@@ -49,13 +49,15 @@ fn a_plan_has_each_whole_policy_once_as_it_will_be() {
         let file = fixture.file("c.json", &files);
         let shown = review(&fixture, &format!("apply {file}"), &["7000002", "args.iban"]);
         assert_eq!(shown.matches("7000001").count(), 1, "{shown}");
-        assert_eq!(shown.contains("+ policy new  (widens access)"), name == "new");
+        assert_eq!(shown.contains("+ policy new"), name == "new");
         let plan =
             fixture.json(&format!("approval show {}", shown.split_whitespace().nth(1).unwrap()));
         let text = &plan["plan"][0]["documents"][format!("policy {name}")];
         assert_eq!(text.as_str().unwrap().parse::<Value>().unwrap(), policy);
+        let planned = fixture.run(&format!("plan {file}"), 3);
         assert_has(
-            &fixture.run(&format!("plan {file}"), 3),
+            // Only this plan comes after the request.
+            &planned.replace("    voids 1 pending request\n", ""),
             plan["text"].as_str().unwrap().split_once("+ grant").unwrap().0,
         );
     }

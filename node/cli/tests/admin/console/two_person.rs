@@ -74,12 +74,13 @@ fn relaxing_two_person_approval_needs_approval_or_break_glass() {
     fixture.run("policy second-person always", 0);
     assert_has(&fixture.run("admin remove Bob", 6), "two approvers");
     let id: String =
-        fixture.run(&format!("policy second-person loosens {ann}"), 75).chars().take(10).collect();
+        fixture.run(&format!("policy second-person never {ann}"), 75).chars().take(10).collect();
     fixture.nodes[0].kill();
     fixture.nodes[0].restart();
     fixture.run(&format!("approval give {id} {ann}"), 5);
     fixture.run(&format!("approval give {id} {bob}"), 0);
-    assert_eq!(fixture.json("policy second-person")["setting"], "loosens");
+    assert_eq!(fixture.json("policy second-person")["setting"], "never");
+    assert_has(&fixture.run("two-person loosens", 0), "now means `everything`");
     fixture.run("owner remove bob", 0);
     fixture.run(&format!("policy second-person never --break-glass gone {ann}"), 5);
     assert_has(&fixture.metrics(), "break_glass_timestamp_seconds 0");

@@ -16,7 +16,7 @@ use crate::tools::fixture::{ClusterFixture, tool};
 const WAIT: &str = r#"POST servers {"name":"t","url":"URL"}
 PUT servers/s {"name":"s","url":"URL/2"}
 POST servers/s/accept {"hash":"HASH"}; PUT policies/s {"version":"1","default":"allow"}
-POST policies/s/proposals {"version":"1"}; PUT second-person {"setting":"always"}
+POST policies/s/proposals {"version":"1"}; PUT second-person {"setting":"never"}
 POST grants {"name":"g","server":"s"}; PATCH grants/s {"policy":"open"}; POST grants/s/rotate {}
 POST grants/s/extend {"expires":"900d"}; PUT credentials/c {"value":"other"}
 POST owners/ann/rename {"name":"anne"}; POST owners/gone/allow

@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use serde_json::json;
+
 use tollbook_kit::http;
+use tollbook_kit::issuer::now_seconds;
 
 use super::cluster::HistoryCluster;
 use super::inventory::ListedServer;
+use crate::issuers::signed;
 
 pub(super) const TOOLS: [&str; 6] = ["read", "pay", "send", "draw", "export", "trap"];
 /// The words of results. An observation has those that the client got.
@@ -15,6 +19,8 @@ const WORDS: [&str; 4] = ["alpha", "bravo", "RESTRICTED", "charlie"];
 const NEW_ACCOUNT: &str = "NEW";
 /// Begins the name of a caller who has a grant's own token, and not a sign-in's.
 pub(super) const GRANT_CALLER: &str = "token";
+/// Stands for the token of the workload, which sends a new JWT with each call.
+pub(super) const WORKLOAD_TOKEN: &str = "JWT";
 /// Who signs in for the first time. The first group's rule usually gives less than the second's.
 pub(super) const NEWCOMER_GROUPS: [&str; 2] = ["contractors", "staff"];
 
@@ -158,7 +164,9 @@ pub(super) fn call(
     let params = format!(r#"{{"name":"{}","arguments":{arguments}}}"#, probe.tool);
     let body = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
     let url = cluster.endpoint(token, server);
-    let response = http::send("POST", &url, &http::mcp_headers(token), &body);
+    let jwt = (token == WORKLOAD_TOKEN).then(workload_jwt);
+    let response =
+        http::send("POST", &url, &http::mcp_headers(jwt.as_deref().unwrap_or(token)), &body);
     let text = &response.body;
     match response.status() {
         401 | 403 | 404 => Observation::Refused,
@@ -168,4 +176,10 @@ pub(super) fn call(
         200 => Observation::denied(text),
         _ => panic!("{probe:?} at {server}: {response:?}"),
     }
+}
+
+fn workload_jwt() -> String {
+    let now = now_seconds();
+    let claims = json!({"iss": "https://work.example", "aud": "gate", "sub": "job", "iat": now, "exp": now + 600});
+    signed(1, &json!({"alg": "EdDSA", "kid": "1"}), &claims)
 }

@@ -26,12 +26,15 @@ use crate::tools::fixture::{content, tool};
 /// Probes are denied far more often than an honest agent's calls.
 pub(super) const SETTINGS: &str =
     "\n[limits]\nrefusals_burst = 1000000\n[sso]\nlisten = \"127.0.0.1:0\"\n";
+const DEFAULT_SETTINGS: &str = "\n[sso]\nlisten = \"127.0.0.1:0\"\n";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Deployment {
     /// A node in the test's process. Probes are predicted from its state, which is fast, and can
     /// look at a later time. Real calls between the changes check the predictions.
     InProcess,
+    /// The same with the default limits, and without two-person approval.
+    Defaults,
     /// Nodes of the binary. Every probe is a real call.
     Nodes(usize),
 }
@@ -42,6 +45,8 @@ pub(super) enum Author {
     Centre,
     /// A second central administrator, who approves.
     Approver,
+    /// A third central administrator, who is sometimes locked.
+    Suspect,
     /// A central administrator, with `--team`.
     CentreFor(&'static str),
     AdministratorOf(&'static str),
@@ -50,7 +55,7 @@ pub(super) enum Author {
 impl Author {
     pub(super) const fn team(self) -> Option<&'static str> {
         match self {
-            Self::Centre | Self::Approver => None,
+            Self::Centre | Self::Approver | Self::Suspect => None,
             Self::CentreFor(team) | Self::AdministratorOf(team) => Some(team),
         }
     }
@@ -59,6 +64,7 @@ impl Author {
         match self {
             Self::Centre | Self::CentreFor(_) => "anna",
             Self::Approver => "ben",
+            Self::Suspect => "olga",
             Self::AdministratorOf(team) => team,
         }
     }
@@ -77,6 +83,7 @@ pub(super) struct HistoryCluster {
     pub(super) mock: MockUpstream,
     pub(super) provider: Issuer,
     pub(super) scim_token: Token,
+    pub(super) has_defaults: bool,
     /// The node that gets the requests.
     pub(super) at: usize,
     listeners: Vec<Listeners>,
@@ -89,7 +96,9 @@ pub(super) struct HistoryCluster {
 
 impl HistoryCluster {
     pub(super) fn start(deployment: Deployment, provider: &Issuer, more_settings: &str) -> Self {
-        let settings = format!("\n{more_settings}{SETTINGS}");
+        let has_defaults = matches!(deployment, Deployment::Defaults);
+        let usual = if has_defaults { DEFAULT_SETTINGS } else { SETTINGS };
+        let settings = format!("\n{more_settings}{usual}");
         let home = TempDir::new().unwrap();
         let runtime = Runtime::new().unwrap();
         let dir = home.path().join("n0");
@@ -121,6 +130,7 @@ impl HistoryCluster {
             in_process,
             provider: provider.clone(),
             scim_token: Token::generate(TokenClass::Scim).unwrap(),
+            has_defaults,
             at: 0,
             listeners: listeners.collect(),
             node_token: nodes[0].token(),
@@ -238,7 +248,9 @@ impl HistoryCluster {
     }
 
     fn browser(&self, user: &str, groups: &[&str]) -> Browser {
-        self.provider.state().habits = json!({"claims": {"groups": groups}});
+        // Like some real providers, it leaves out an empty list.
+        let claim = (!groups.is_empty()).then_some(groups);
+        self.provider.state().habits = json!({"claims": {"groups": claim}});
         Browser::new(user, &Vec::from_iter(self.listeners.iter().map(|it| it.sso.clone())))
     }
 

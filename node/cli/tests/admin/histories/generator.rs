@@ -130,6 +130,8 @@ pub(super) struct Generator<'a> {
     pub(super) cluster: &'a HistoryCluster,
     pub(super) inventory: &'a Inventory,
     pub(super) requests: Vec<RequestChoice<'a>>,
+    /// The central files at earlier steps.
+    pub(super) exports: &'a [(StepSeed, Value)],
 }
 
 impl Generator<'_> {
@@ -175,6 +177,11 @@ impl Generator<'_> {
             "central_rules" => self.central_rules().to_string(),
             "team_rules" => json!({"grants": self.grant_rules()}).to_string(),
             "edited_export" => self.edited_export()?.to_string(),
+            "earlier_export" => {
+                seed.choose(name, self.exports, |(seed, _)| seed.0.to_string())?.1.to_string()
+            }
+            "workload_keys" => crate::issuers::jwks(&[1]).to_string(),
+            "team_groups" => all_team_groups().to_string(),
             "grant" => self.field_of(&self.list("grants"), &["server", "owner"], "name")?,
             "credential" => {
                 let all = self.list("credentials");
@@ -287,6 +294,8 @@ impl Generator<'_> {
             json!({"version": "1", "provider": self.provider_settings(), "grants": grants});
         if self.seed.happens("limits groups", 20) {
             rules["team_groups"] = json!({"red": ["contractors"]});
+        } else if self.seed.happens("lists groups", 90) {
+            rules["team_groups"] = all_team_groups();
         }
         rules
     }
@@ -332,6 +341,10 @@ impl Generator<'_> {
         let field = |name: &str| format!(r#""server":"{name}""#);
         serde_json::from_str(&files.to_string().replace(&field(&old), &field(&new))).ok()
     }
+}
+
+fn all_team_groups() -> Value {
+    json!({"red": ["contractors", "staff"], "blue": ["contractors", "staff"]})
 }
 
 fn document<'a>(features: impl Iterator<Item = &'a str>) -> Value {

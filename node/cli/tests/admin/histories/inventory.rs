@@ -27,6 +27,8 @@ pub(super) struct Inventory {
     pub(super) locks: Vec<Value>,
     pub(super) guardrails: Vec<Value>,
     pub(super) is_mode_everything: bool,
+    /// The unrevoked grants, their servers and the roles, as [`super::lasting`] names them.
+    pub(super) access: BTreeSet<String>,
 }
 
 pub(super) fn items(list: &Value) -> &[Value] {
@@ -64,6 +66,7 @@ impl Inventory {
             policies: state.policies().map(|it| policy(&it.name)).collect(),
             locks: locks.collect(),
             guardrails: guardrails.collect(),
+            access: access_of_state(state),
             is_mode_everything: state.two_person() == TwoPersonMode::Everything,
         }
     }
@@ -82,6 +85,7 @@ impl Inventory {
             policies: list("policies"),
             locks: list("locks"),
             guardrails: list("guardrails"),
+            access: access_of_api(&list("grants?revoked=false"), &list("admins")),
             is_mode_everything: mode["setting"] == "everything",
         }
     }
@@ -89,6 +93,33 @@ impl Inventory {
     pub(super) fn server(&self, id: &str) -> Option<&ListedServer> {
         self.servers.iter().find(|server| server.id == id)
     }
+}
+
+fn grant_entries<'a>(
+    name: &str,
+    owner: Option<&str>,
+    servers: impl Iterator<Item = &'a str>,
+) -> Vec<String> {
+    let mut all = Vec::from_iter(servers.map(|server| format!("server {server} of {name}")));
+    all.push(format!("grant {name}"));
+    all.extend(owner.map(|owner| format!("owned {name} by {owner}")));
+    all
+}
+
+fn access_of_state(state: &State) -> BTreeSet<String> {
+    let grants = state.grants_after("").filter(|grant| grant.has_token()).flat_map(|grant| {
+        let servers = state.parts_of(grant).filter_map(|(_, part)| state.server(&part.server));
+        grant_entries(&grant.label, grant.owner.as_deref(), servers.map(|it| &*it.name))
+    });
+    grants.chain(state.staff().map(|role| format!("role {}", role.user))).collect()
+}
+
+fn access_of_api(grants: &[Value], roles: &[Value]) -> BTreeSet<String> {
+    let grants = grants.iter().filter(|grant| grant["parent"].is_null()).flat_map(|grant| {
+        let servers = items(&grant["servers"]).iter().map(|part| word(&part["server"]));
+        grant_entries(word(&grant["name"]), grant["owner"].as_str(), servers)
+    });
+    grants.chain(roles.iter().map(|role| format!("role {}", word(&role["person"])))).collect()
 }
 
 /// The fields of each list that a team sees of its objects. Others change with calls.

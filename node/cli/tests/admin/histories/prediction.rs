@@ -18,7 +18,7 @@ use tollbook_state::{EntryMeta, Grant, Payload, State};
 
 use super::calls::{
     Caller, NEWCOMER_GROUPS, Observation, Observations, Obstacle, PROBES, Probe, ProbeKey,
-    is_refused_by_check,
+    WORKLOAD_TOKEN, is_refused_by_check,
 };
 use super::cluster::HistoryCluster;
 
@@ -100,11 +100,14 @@ impl Snapshot {
 
 /// The parts of the token's grant under which it can call.
 fn usable_parts<'s>(state: &'s State, token: &str) -> Vec<&'s Grant> {
-    let token = Token::parse(token).unwrap();
+    let token = (token != WORKLOAD_TOKEN).then(|| Token::parse(token).unwrap());
     let now = state.now();
-    let sign_in = state.sign_in(&SignInId(token.id()));
+    let sign_in = token.as_ref().and_then(|token| state.sign_in(&SignInId(token.id())));
     let under = sign_in.map(|it| SignedIn { id: it.id, rules: it.tokens[0].rules });
-    let whole = state.grant(&sign_in.map_or_else(|| GrantId(token.id()), |it| it.grant));
+    let whole = match &token {
+        Some(token) => state.grant(&sign_in.map_or_else(|| GrantId(token.id()), |it| it.grant)),
+        None => state.issuer("work").and_then(|_| state.issuer_grant("work", "core.w")),
+    };
     let Some(whole) = whole.filter(|grant| !state.is_grant_suspended(&grant.id)) else {
         return Vec::new();
     };
@@ -112,11 +115,13 @@ fn usable_parts<'s>(state: &'s State, token: &str) -> Vec<&'s Grant> {
     let is_bound = state.binding(&whole.id).is_some_and(|it| it.networks.iter().any(is_elsewhere));
     let opens = |grant: &&Grant| {
         let is_active = grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end);
-        let has_token = if token.class() == TokenClass::Access {
-            under.is_some_and(|it| state.is_signed_in(it, &grant.id, now))
-        } else {
-            [Some(whole.token), whole.former_at(now)].contains(&Some(token.hash()))
-        };
+        let has_token = token.as_ref().is_none_or(|token| {
+            if token.class() == TokenClass::Access {
+                under.is_some_and(|it| state.is_signed_in(it, &grant.id, now))
+            } else {
+                [Some(whole.token), whole.former_at(now)].contains(&Some(token.hash()))
+            }
+        });
         is_active && has_token && !is_bound
     };
     state.parts_of(whole).map(|(_, part)| part).filter(opens).collect()

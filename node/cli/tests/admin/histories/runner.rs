@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::{fmt, mem};
 
 use regex::Regex;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use tollbook_gate::token::TokenClass;
 use tollbook_kit::http::{self, Message};
@@ -14,16 +14,19 @@ use tollbook_state::Micros;
 use super::assertions::{
     AppliedChange, Comparison, ServerNames, Violation, differences, of_team_view,
 };
+use super::calls::WORKLOAD_TOKEN;
 use super::calls::{self, CallRound, Caller, GRANT_CALLER, NEWCOMER_GROUPS, Observations, TRAP};
 use super::cluster::{Author, Deployment, HistoryCluster};
 use super::generator::{Generator, RequestChoice, StepSeed, TEAMS, Template, lines, today};
 use super::inventory::{Inventory, items, team_view};
+use super::lasting::StoppedAccess;
+use super::partial::Stranger;
 use super::prediction::Snapshot;
 
 /// Stands in profiles and URLs, and must never reach write-once storage.
 pub(super) const PLANTED: &str = "Zk9Planted77";
-/// The number of tokens that probe. A new one replaces the oldest.
-const CALLERS_MAX: usize = 6;
+/// The number of tokens that probe. A new one replaces the oldest, apart from the workload's.
+const CALLERS_MAX: usize = 7;
 const HOUR_US: u64 = 3_600_000_000;
 /// Short locks, requested access and marks have ended at these later times.
 const LATER_HOURS: [u64; 3] = [2, 48, 40 * 24];
@@ -83,6 +86,9 @@ pub(super) struct History {
     server_names: ServerNames,
     pub(super) callers: Vec<Caller>,
     pending: Vec<PendingChange>,
+    /// The central files at earlier steps.
+    exports: Vec<(StepSeed, Value)>,
+    stopped: StoppedAccess,
     /// What the next change finds.
     observed: Observations,
     /// The observations from before, within and after the latest step.
@@ -142,6 +148,8 @@ impl History {
             server_names: ServerNames::new(),
             callers: Vec::new(),
             pending: Vec::new(),
+            exports: Vec::new(),
+            stopped: StoppedAccess::default(),
             observed: Observations::new(),
             seen: Vec::new(),
             snapshot: None,
@@ -156,7 +164,12 @@ impl History {
     pub(super) fn set_up(&mut self) {
         self.cluster.add_administrator(Author::Centre);
         self.cluster.add_administrator(Author::Approver);
+        self.cluster.add_administrator(Author::Suspect);
+        self.add_caller(GRANT_CALLER, WORKLOAD_TOKEN.to_owned());
         for (author, template) in lines(include_str!("setup.txt")) {
+            if self.is_left_out(template) {
+                continue;
+            }
             let author =
                 if author == "centre" { Author::Centre } else { Author::CentreFor(author) };
             let seed = StepSeed::new(0, 0);
@@ -179,15 +192,29 @@ impl History {
         self.observe();
     }
 
+    fn is_left_out(&self, template: &str) -> bool {
+        self.cluster.has_defaults && template.starts_with("PUT second-person")
+    }
+
     fn generator(&self, seed: StepSeed, author: Author) -> Generator<'_> {
         let requests = self.pending.iter().map(|it| RequestChoice { id: &it.id, seed: it.seed });
         let (cluster, inventory) = (&self.cluster, &self.inventory);
-        Generator { seed, author, cluster, inventory, requests: requests.collect() }
+        Generator {
+            seed,
+            author,
+            cluster,
+            inventory,
+            requests: requests.collect(),
+            exports: &self.exports,
+        }
     }
 
     pub(super) fn take_step(&mut self, seed: StepSeed) {
         self.seen = vec![self.observed.clone()];
         let template = Template::of(seed);
+        if self.is_left_out(template.text) {
+            return;
+        }
         let author = template.author(seed);
         let Some(request) = self.generator(seed, author).fill(template.text) else {
             return;
@@ -320,12 +347,14 @@ impl History {
         let after = self.inventory.clone();
         let comparison = Comparison { change, before: &before, after: &after };
         let mut found = comparison.of_restrictions();
+        found.extend(self.stopped.follow_objects(&comparison));
         found.extend(comparison.of_new_objects(&self.cluster, &self.server_names));
         self.server_names
             .extend(before.servers.iter().map(|it| (it.name.clone(), it.team.clone())));
         let (observed, day) = (mem::take(&mut self.observed), self.observed_on.clone());
         let earlier = self.snapshot.take();
         let now_observed = self.observe();
+        found.extend(self.stopped.follow_probes(&comparison, &observed, &now_observed));
         if day == self.observed_on {
             found.extend(comparison.of_probes(&observed, &now_observed));
         }
@@ -413,8 +442,42 @@ impl History {
                 http::send("POST", &self.cluster.sso_url("/scim/v2/Users"), &headers, &body);
                 self.pending.iter_mut().for_each(|pending| pending.may_be_void = true);
             }
+            "export" => {
+                let mut exported = self.cluster.get(Author::Centre, "configuration");
+                self.exports.push((seed, exported["configuration"].take()));
+            }
+            "lift-own-lock" => self.lift_own_lock(),
+            "sign-in-without-claim" | "synchronize" => self.meet_stranger(seed, action),
             _ => panic!("no user can `{action}`"),
         }
+    }
+
+    fn lift_own_lock(&mut self) {
+        let locks = self.cluster.get(Author::Centre, "locks");
+        for lock in items(&locks).iter().filter(|lock| lock["target"] == "user olga") {
+            for route in ["GET servers".to_owned(), format!("DELETE locks/{}", word(&lock["id"]))] {
+                if self.cluster.send(Author::Suspect, &route, "").status() < 400 {
+                    self.report_at("USER lift-own-lock", ("a locked administrator acts", route));
+                }
+            }
+        }
+    }
+
+    fn meet_stranger(&mut self, seed: StepSeed, action: &str) {
+        self.named += 1;
+        let name = format!("stranger-{}", self.named);
+        let stranger = Stranger { cluster: &mut self.cluster, inventory: &self.inventory, name };
+        let found = match action {
+            "synchronize" => stranger.is_synchronized(seed),
+            _ => stranger.signs_in_without_claim(),
+        };
+        found.into_iter().for_each(|violation| self.report_at("USER sign-in", violation));
+        self.pending.iter_mut().for_each(|pending| pending.may_be_void = true);
+    }
+
+    fn report_at(&mut self, template: &'static str, violation: Violation) {
+        let (step, log) = (self.step, self.log.clone());
+        self.outcome.findings.push(Finding { step, template, violation, log });
     }
 
     /// Makes real calls, which leave marks and use quotas, and compares them with the predictions.
@@ -438,10 +501,8 @@ impl History {
             **predicted != calls::Observation::NeedsApproval && key.probe.tool != "export"
         });
         if let Some(wrong) = wrong {
-            let (template, author) = ("USER calls", Author::Centre);
-            let change =
-                AppliedChange { template, author, text: String::new(), is_approved: false };
-            self.report(&change, ("a real call differs from its prediction", format!("{wrong:?}")));
+            let violation = ("a real call differs from its prediction", format!("{wrong:?}"));
+            self.report_at("USER calls", violation);
         }
     }
 
@@ -452,7 +513,7 @@ impl History {
 
     fn add_caller(&mut self, name: &str, token: String) {
         if self.callers.len() == CALLERS_MAX {
-            let oldest = self.callers.remove(0).name;
+            let oldest = self.callers.remove(1).name;
             self.observed.retain(|key, _| key.caller.as_ref() != Some(&oldest));
         }
         self.named += 1;
@@ -460,7 +521,6 @@ impl History {
     }
 
     fn report(&mut self, change: &AppliedChange, violation: Violation) {
-        let (step, template, log) = (self.step, change.template, self.log.clone());
-        self.outcome.findings.push(Finding { step, template, violation, log });
+        self.report_at(change.template, violation);
     }
 }

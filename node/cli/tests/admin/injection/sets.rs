@@ -213,7 +213,7 @@ fn an_addition_waits_in_every_mode_but_never_and_the_approver_sees_its_values() 
     let [(_, root), (_, bob)] = ["root", "bob"].map(|user| fixture.user(user, "administrator"));
     let file =
         fixture.file("c.yaml", &format!("sets: {{partners: {{kind: email, values: [{BEN}]}}}}"));
-    for mode in ["loosens", "always", "everything"] {
+    for mode in ["loosens", "everything"] {
         fixture.run(&format!("two-person {mode}"), 0);
         for (change, set, holder) in [
             (format!("set add contacts {BEN} --user ann"), "contacts --user ann", "for: user ann"),

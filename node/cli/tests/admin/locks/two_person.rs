@@ -38,7 +38,7 @@ fn a_responder_locks_alone_for_a_day_at_most_and_changes_nothing_else() {
 
 #[test]
 fn removing_or_shortening_a_lock_waits_in_every_mode_but_never() {
-    for mode in ["loosens", "always", "everything"] {
+    for mode in ["loosens", "everything"] {
         let fixture = fixture(1, "");
         let agent = agent_of(&fixture, "ann");
         let [(_, root), (_, bob)] = ["root", "bob"].map(|user| fixture.user(user, "administrator"));

@@ -303,7 +303,8 @@ fn scim_supplies_the_groups_and_a_suspended_user_gets_nothing() {
         http::send(method, &url, &headers, &body.to_string()).json()
     };
     let id = send("POST", "/Users", json!({ "userName": "ann" }))["id"].clone();
-    fixture.assert_invalid(&json!({}), "no SSO rule");
+    // Until SCIM has sent the group, the claim counts.
+    fixture.assert_works(&json!({}));
     let group = json!({ "displayName": "Helpdesk", "members": [{ "value": id }] });
     send("POST", "/Groups", group);
     fixture.assert_works(&without);

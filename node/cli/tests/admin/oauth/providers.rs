@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use tollbook_kit::issuer::{Issuer, SECRET, word};
-use tollbook_kit::mock;
+use tollbook_kit::{assert_has, mock};
 
 use super::fixture::{ALWAYS_ASKS, SsoFixture};
 
@@ -127,9 +127,9 @@ fn groups_that_cannot_be_read_refuse_the_sign_in() {
         responds(&fixture.provider, "/userinfo", status, &body);
         assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied", "{body}");
     }
-    // A valid response without the claim means no groups, unless `missing_groups` says otherwise.
+    // A valid response without the claim means no groups only if `missing_groups` says so.
     responds(&fixture.provider, "/userinfo", 200, &json!({ "sub": "id-of-ann" }));
-    assert!(!is_restricted(&fixture, &fixture.sign_in("ann", "shop")));
+    assert_has(word(&fixture.authorize("ann", "shop")["error_description"]), "missing_groups");
     restrict_staff(&fixture, &json!({ "missing_groups": "refuse" }));
     assert_eq!(fixture.authorize("ann", "shop")["error"], "access_denied");
     restrict_staff(&fixture, &json!({ "missing_groups": "empty" }));

@@ -200,7 +200,7 @@ fn a_check_is_tested_applied_restored_and_relaxed_only_with_approval() {
     let files = fixture.file("all.yaml", &fixture.run("export", 0));
     let (_, root) = fixture.user("root", "administrator");
     let (_, bob) = fixture.user("bob", "approver");
-    fixture.run("two-person loosens", 0);
+    fixture.run("two-person everything", 0);
     fixture.run(&format!("check set pdp --mode enforce {root}"), 0);
     submit(&fixture, &format!("check set pdp --check-timeout 1s {root}"));
     let (_, id) = submit(&fixture, &format!("apply {files} {root}"));

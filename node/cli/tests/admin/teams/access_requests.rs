@@ -19,7 +19,8 @@ fn with_offer() -> SsoFixture {
     fixture.admin(&["server", "add", "red.bank", "--url", &bank, "--team", "red"]);
     let policy = fixture.file(&json!({"version": "1", "default": "allow"}));
     fixture.admin(&["policy", "apply", "red.all", &policy, "--team", "red"]);
-    fixture.apply(&json!({"roles": [{"role": "approver", "team": "red", "groups": ["staff"]}]}));
+    let roles = json!([{"role": "approver", "team": "red", "groups": ["staff"]}]);
+    fixture.apply(&json!({"roles": roles, "team_groups": {"red": ["staff"]}}));
     let request = json!({"max": "1h", "description": "Accounts"});
     let rule =
         json!({"server": "red.bank", "policy": "red.all", "groups": ["staff"], "request": request});
@@ -156,11 +157,14 @@ fn a_teams_rules_end_no_token_that_opens_other_servers() {
 fn the_centre_limits_the_groups_to_which_a_team_gives_access() {
     let fixture = with_offer();
     let notes = || text(&fixture.nodes[0].run(&["doctor"]).stderr);
-    assert_has(&notes(), "teams can give access to any user: `red`");
     apply_team_rules(&fixture, json!([{"policy": "red.all"}]));
+    fixture.apply(&json!({}));
+    assert_has(&notes(), "match no one: `red`");
+    assert_eq!(fixture.authorize("ann", "red.bank")["error"], "access_denied");
+    fixture.apply(&json!({"team_groups": {"red": ["*"]}}));
     let tokens = fixture.sign_in("ann", "red.bank");
     fixture.apply(&json!({"team_groups": {"red": ["treasury"]}}));
-    assert!(!notes().contains("any user"));
+    assert!(!notes().contains("match no one"));
     assert_eq!(fixture.call("red.bank", &tokens).status(), 401);
     assert_eq!(fixture.authorize("ann", "red.bank")["error"], "access_denied");
     let refused = apply_team_rules(&fixture, json!([{"policy": "red.all", "groups": ["staff"]}]));

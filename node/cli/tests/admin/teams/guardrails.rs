@@ -118,14 +118,14 @@ fn a_policy_that_cannot_be_a_guardrail_is_refused_and_stays_out() {
 }
 
 #[test]
-fn detaching_needs_a_second_user_and_attaching_does_not() {
+fn detaching_needs_a_second_user_and_widens_access() {
     let fixture = ClusterFixture::of(1, "");
     let agent = furnish(&fixture, None, "s", "ann");
     let (_, root) = fixture.user("root", "administrator");
     let (_, bob) = fixture.user("bob", "approver");
     fixture.apply("stop", &json!({"pay": {"deny": "No."}}));
-    fixture.run("two-person loosens", 0);
     fixture.run(&format!("guardrail attach stop --all {root}"), 0);
+    fixture.run("two-person everything", 0);
     let (_, id) = submit(&fixture, &format!("guardrail detach stop {root}"));
     assert!(!ran(&agent));
     assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), "widens access");
@@ -167,7 +167,7 @@ fn a_redaction_ahead_of_a_check_waits_for_approval() {
     fixture.apply("mask", &json!({"pay": redacts}));
     let (_, root) = fixture.user("root", "administrator");
     fixture.user("bob", "approver");
-    fixture.run("two-person loosens", 0);
+    fixture.run("two-person everything", 0);
     for (tools, code) in
         [(json!({"ask": redacts}), 0), (json!({"ask": redacts, "pay": redacts}), 75)]
     {
@@ -183,7 +183,10 @@ fn a_team_evades_neither_a_guardrails_capture_nor_its_tool_names() {
     let agent = furnish(&fixture, Some("red"), "red.s", "ann");
     agent.list();
     let own = json!({"version": "1", "tools": {"pay": {}, "Pay": {}}, "audit": {"level": "keys"}});
-    fixture.run(&format!("policy apply red.s {} --team red", fixture.file("own.json", &own)), 0);
+    let apply = format!("policy apply red.s {} --team red", fixture.file("own.json", &own));
+    assert_has(&fixture.run(&apply, 5), "would capture less");
+    fixture.run("team add red --capture any", 0);
+    fixture.run(&apply, 0);
     let cap = json!({"pay": {"deny_if": [{"conditions": above(10)}]}});
     attach(&fixture, "cap", json!({"tools": cap}), "--all");
     let notes = || text(&fixture.nodes[0].run(&["doctor"]).stderr);
@@ -207,7 +210,12 @@ fn only_a_central_approver_remembers_a_value_in_a_guardrails_set() {
     let tools = json!({"pay": {"deny_if": [{"conditions": unknown, "ask": "1h"}]}});
     attach(&fixture, "new", json!({"sets": {"payees": {"kind": "id"}}, "tools": tools}), "--all");
     let pay = || agent.call("pay", &json!({"to": "p1"}));
-    let (id, (_, red)) = (request_in(&pay()), fixture.user("red", "approver@red"));
+    let (_, red) = fixture.user("red", "approver@red");
+    let refused = fixture.run(&format!("approval approve {} {red}", request_in(&pay())), 5);
+    assert_has(&refused, "ask a central approver");
+    fixture.run("team add red --approves-guardrails true", 0);
+    let pay = || agent.call("pay", &json!({"to": "p2"}));
+    let id = request_in(&pay());
     for command in ["show", "approve --remember"] {
         let said = fixture.run(&format!("approval {command} {id} {red}"), 0);
         assert_has(&said, "only a central approver");

@@ -122,7 +122,7 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
     assert_has(&fixture.run(&give, 6), "no such approval request");
     assert_ne!(request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))), id);
     assert_eq!(fixture.json("server tools s"), tools);
-    assert_eq!(fixture.json("policy second-person")["setting"], "always");
+    assert_eq!(fixture.json("policy second-person")["setting"], "everything");
     assert_eq!(fixture.json("owner show ann")["seen"], json!({"public": 4}));
 }
 

@@ -72,6 +72,10 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
         assert_eq!(statuses(), [401; 3], "{end}");
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
+        if end == "owner remove" {
+            assert_has(&fixture.run("role add bob --role reader", 6), "TB-ADMIN-OFFBOARDED");
+            fixture.run("user allow bob", 0);
+        }
     }
     let (token, _) = fixture.user("eve", "monitor --expires 1s");
     eventually(|| fixture.api(0, &token, "GET status", "").body.contains("expired").then_some(()));

@@ -373,6 +373,7 @@ impl ImportTarget {
             ));
         }
         let new = GrantNew {
+            isolated: false,
             issuer: None,
             binding: None,
             collect: false,

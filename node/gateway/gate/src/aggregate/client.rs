@@ -218,6 +218,17 @@ impl AggregateClient {
         let event = sse::frame(&reply.body);
         reply.with(CONTENT_TYPE, EVENTS).body(event)
     }
+
+    /// Whether a lock on the caller stops all these parts. The request then gets nothing of them,
+    /// and is counted for the audit log.
+    pub(super) fn count_if_locked(&self, parts: &[GrantPart]) -> bool {
+        let is_locked = |part: &GrantPart| part.grant.is_caller_locked(&self.gateway.replica);
+        let are_all_locked = !parts.is_empty() && parts.iter().all(is_locked);
+        if are_all_locked {
+            self.gateway.ledger.count_refusal(&self.whole, Refusal::Locked.label());
+        }
+        are_all_locked
+    }
 }
 
 /// An "invalid params" error, such as for an unknown name.

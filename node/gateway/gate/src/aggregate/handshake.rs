@@ -27,6 +27,8 @@ use crate::sessions::session::Session;
 
 /// Clients truncate longer instructions, so all servers share this budget.
 const INSTRUCTIONS_BYTES_MAX: usize = 2000;
+/// A locked caller sees no tools, so no call could tell the agent why.
+const LOCKED_NOTICE: &str = "This access is suspended by a lock; contact an administrator.";
 /// The size limit for the parameters that a session stores.
 const STORED_BYTES_MAX: usize = 16 << 10;
 /// How long the handshake waits for servers that this node has not heard from yet.
@@ -168,6 +170,9 @@ async fn capabilities(client: &AggregateClient, parts: &[GrantPart]) -> Value {
 /// One line of instructions per server, filtered by its policy. Also starts fetching the tool
 /// lists.
 async fn instructions(client: &AggregateClient, parts: &[GrantPart]) -> String {
+    if client.count_if_locked(parts) {
+        return LOCKED_NOTICE.to_owned();
+    }
     if client.is_searching {
         tool_lists::refresh(client, parts, LIST_FRESH_FOR, Duration::ZERO).await;
         return format!("Find a tool with {}, then run it with {}.", search::FIND, search::CALL);

@@ -54,6 +54,7 @@ fn new_stream() -> (MergedStream, mpsc::Receiver<Bytes>) {
 /// Fails if a lock stops the whole grant. A lock on one server ends only that server's stream.
 fn check_unlocked(client: &AggregateClient) -> Result<(), Refusal> {
     if client.whole.is_locked(&client.gateway.replica, None) {
+        client.gateway.ledger.count_refusal(&client.whole, Refusal::Locked.label());
         return Err(Refusal::Locked);
     }
     Ok(())

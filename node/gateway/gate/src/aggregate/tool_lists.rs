@@ -90,6 +90,8 @@ struct PartList {
     shared: CatalogKey,
     /// `None` if the server is not queried.
     plan: Option<ListPlan>,
+    /// A lock stops this caller, who must learn nothing of the server.
+    is_hidden: bool,
 }
 
 impl PartList {
@@ -101,10 +103,11 @@ impl PartList {
         let (own, session) = own_list(client, part, shared).unzip();
         own.inspect(|own| catalog.hurry(own));
         let key = own.unwrap_or(shared);
-        // A server without a policy shows no tools, so it is not queried. A locked one keeps its
-        // last list, so that the agent is told of the lock when it calls a tool.
+        // A server without a policy shows no tools, so it is not queried. A locked server keeps
+        // its last list, so that the agent is told of the lock when it calls a tool.
         if part.grant.policy.is_none() || part.grant.is_locked(&gateway.replica, None) {
-            return Self { key, shared, plan: None };
+            let is_hidden = part.grant.is_caller_locked(&gateway.replica);
+            return Self { key, shared, plan: None, is_hidden };
         }
         let plan = catalog.plan(key, age_max, gateway.clock.moment());
         if plan.fetches {
@@ -123,7 +126,12 @@ impl PartList {
                 .tasks
                 .spawn_on(fetch(Arc::clone(gateway), key, terms), &gateway.places.elsewhere);
         }
-        Self { key, shared, plan: Some(plan) }
+        Self { key, shared, plan: Some(plan), is_hidden: false }
+    }
+
+    /// What the client may be shown.
+    fn shown(&self, catalog: &Catalog) -> KnownList {
+        if self.is_hidden { KnownList::default() } else { self.known(catalog) }
     }
 
     fn known(&self, catalog: &Catalog) -> KnownList {
@@ -141,6 +149,27 @@ pub(super) async fn refresh(
     age_max: Duration,
     wait_max: Duration,
 ) -> Vec<KnownList> {
+    let lists = refreshed(client, parts, age_max, wait_max).await;
+    lists.iter().map(|list| list.shown(&client.gateway.sessions.catalog)).collect()
+}
+
+/// Like [`refresh`], for the list that routes a call. A locked caller's call is recorded too.
+pub(super) async fn for_routing(
+    client: &AggregateClient,
+    part: &GrantPart,
+    age_max: Duration,
+    wait_max: Duration,
+) -> Option<Arc<ServerList>> {
+    let lists = refreshed(client, std::slice::from_ref(part), age_max, wait_max).await;
+    Some(lists.first()?.known(&client.gateway.sessions.catalog).list?.0)
+}
+
+async fn refreshed(
+    client: &AggregateClient,
+    parts: &[GrantPart],
+    age_max: Duration,
+    wait_max: Duration,
+) -> Vec<PartList> {
     let gateway = &client.gateway;
     let deadline = gateway.clock.moment().after(wait_max);
     let lists = Vec::from_iter(parts.iter().map(|part| PartList::refresh(client, part, age_max)));
@@ -150,7 +179,7 @@ pub(super) async fn refresh(
             drop(tokio::time::timeout(left, ended.cancelled()).await);
         }
     }
-    lists.iter().map(|list| list.known(&gateway.sessions.catalog)).collect()
+    lists
 }
 
 /// Refreshes a stream's lists without waiting, and adds the triggers on which to do that again.
@@ -173,7 +202,7 @@ pub(super) fn watch(
         if list.key != list.shared && (part.grant.is_served_here() || client.session.is_none()) {
             triggers.push(Trigger::At(now.after(OWN_LIST_CHECK_EVERY)));
         }
-        let known = list.known(catalog);
+        let known = list.shown(catalog);
         // The user's own credentials are among the grant's triggers.
         if known.failure.is_some() && list.key.caller.is_none() {
             triggers.push(Trigger::on(&Topic::SharedCredentials));

@@ -42,6 +42,7 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     {
         return Err(invalid("this list has only one page, so it takes no cursor"));
     }
+    client.count_if_locked(&parts);
     let mut own = if client.is_searching { search::definitions(&parts).into() } else { Vec::new() };
     if !client.lists_tools() {
         return Ok(listed(client, &own, &[], 0));
@@ -182,9 +183,7 @@ async fn cached(
     part: &GrantPart,
     age_max: Duration,
 ) -> Option<Arc<ServerList>> {
-    let parts = std::slice::from_ref(part);
-    let known = tool_lists::refresh(client, parts, age_max, FIRST_LIST_WAIT).await;
-    Some(known.into_iter().next()?.list?.0)
+    tool_lists::for_routing(client, part, age_max, FIRST_LIST_WAIT).await
 }
 
 /// Resolves a name hash to a tool name. Includes hidden tools, so that calling one is recorded as a

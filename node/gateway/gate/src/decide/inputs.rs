@@ -67,7 +67,7 @@ impl InputSources<'_> {
             let sign_in = grant.sign_in();
             let assertion = sign_in.and_then(|(under, _)| state.sign_in_assertion(&under.id));
             is_asserted = assertion.is_some();
-            let is_provisioned = |owner| state.provisioned_groups(owner).is_some();
+            let is_provisioned = |owner| state.has_only_scim_groups(owner);
             let are_current = assertion.is_none_or(|it| it.has_groups)
                 || owner.as_deref().is_some_and(is_provisioned);
             (owner, groups, are_current)

@@ -25,7 +25,7 @@ pub(super) async fn assign_role(
 ) -> Result<(), AdminApiError> {
     let assign = context.replica.read(|state| {
         let old = state.role_assignment_of(APPROVER);
-        let is_real_user = old.is_some_and(|old| roles::operations::is_usable(old.token));
+        let is_real_user = old.is_some_and(|old| old.token.is_usable());
         if is_real_user || state.two_person() == TwoPersonMode::Everything {
             return Err(AdminApiError::NotDecided(ApprovalFailure::NoRole));
         }

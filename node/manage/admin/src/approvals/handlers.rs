@@ -323,6 +323,7 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
         reason: None,
         owner_confirmation: owner_proof(state, request).map(|proof| proof.name().to_owned()),
         remembered: None,
+        void_reason: request.void_reason().map(str::to_owned),
         approvers: request.approvers.clone(),
         approved_by: Vec::from_iter(request.named.iter().map(|named| RequiredApprovers {
             users: named.list.users.clone(),

@@ -6,7 +6,12 @@ use crate::declarative::plan::Planner;
 
 impl Planner<'_> {
     pub(crate) fn two_person(&mut self, is_due: fn(TwoPersonMode, TwoPersonMode) -> bool) {
-        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        let wanted = self
+            .wanted
+            .settings
+            .as_ref()
+            .and_then(|all| all.two_person)
+            .map(TwoPersonMode::current);
         if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
             let change = ProposedChange::Setting(self.actor(), mode);
             self.push(ConsoleCommand::Propose(String::new(), change, ChangeKind::Change));
@@ -16,7 +21,12 @@ impl Planner<'_> {
     /// Rejects files that would leave too few approvers for two-person approval.
     pub(crate) fn check_approvers(&mut self) {
         let old = self.state.two_person();
-        let wanted = self.wanted.settings.as_ref().and_then(|all| all.two_person);
+        let wanted = self
+            .wanted
+            .settings
+            .as_ref()
+            .and_then(|all| all.two_person)
+            .map(TwoPersonMode::current);
         let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
         let is_worse = mode > old || left < self.state.approvers().count();
         if mode != TwoPersonMode::Never && left < 2 && is_worse {

@@ -45,6 +45,7 @@ pub(crate) async fn set(
     Extension(staff): Extension<Option<RoleAssignment>>,
     JsonBody(TwoPersonNew { setting, break_glass }): JsonBody<TwoPersonNew>,
 ) -> Result<Response, AdminApiError> {
+    let setting = setting.current();
     check_version(&context, setting.version())?;
     respond::catch_up(&context).await?;
     let (result, request) = match break_glass {
@@ -121,6 +122,16 @@ pub(crate) async fn show(
     if let Some(put) = request.change.policy() {
         full.text = Some(put.text.clone());
         full.differences = policies::handlers::compare(context, put).await?;
+        let own = Some(&*request.id);
+        let scope = EffectScope {
+            team: request.team_name(),
+            request: own,
+            ..context.replica.effect_scope()
+        };
+        if request.status == ApprovalStatus::Waiting {
+            let command = Command::PolicyPut(put.clone());
+            full.voids = context.replica.whole().read(|it| effects::voided_by(it, scope, &command));
+        }
     }
     if let ProposedChange::Access(access) = &request.change {
         let policy = context.replica.read(|state| Some(state.policy(&access.policy)?.text.clone()));
@@ -135,7 +146,11 @@ pub(crate) async fn show(
         }
         let team = request.team_name().map(str::to_owned);
         let preview = move |replica: &ScopedReplica| {
-            let scope = EffectScope { team: team.as_deref(), ..replica.effect_scope() };
+            let scope = EffectScope {
+                team: team.as_deref(),
+                request: Some(&request.id),
+                ..replica.effect_scope()
+            };
             replica.read_with_whole(|view, whole| {
                 let effects = effects::of_commands(whole, scope, &commands);
                 // A central approver must see what a team's server gets of central credentials.

@@ -12,8 +12,10 @@ use tollbook_state::command::Micros;
 use tollbook_state::{State, limits};
 use tollbook_upstream::tls::PrivateCa;
 
-use crate::web::problem::AdminApiError;
+use crate::web::problem::{AccessRefusal, AdminApiError};
 
+/// An error names at most this many objects of one kind.
+const NAMED_MAX: usize = 10;
 const LIFE_DEFAULT: Duration = Duration::from_hours(90 * 24);
 /// The maximum lifetime of a grant or role: ten years.
 const LIFE_MAX: Duration = Duration::from_hours(3653 * 24);
@@ -44,6 +46,24 @@ pub(crate) fn name(what: &'static str, name: &str) -> Result<(), AdminApiError> 
 pub(crate) fn user(state: &State, name: Option<&str>) -> Result<(), AdminApiError> {
     let is_good = name.is_none_or(|name| is_user_name(state, name));
     is_good.then_some(()).ok_or(AdminApiError::Owner)
+}
+
+/// The state refuses such a user too, but only after an approval that could not help.
+pub(crate) fn not_offboarded(state: &State, user: &str) -> Result<(), AdminApiError> {
+    if state.is_offboarded(user) {
+        return Err(AccessRefusal::Offboarded(shortened(user)).into());
+    }
+    Ok(())
+}
+
+/// The first few names, and the number of the others.
+pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names = names.into_iter();
+    let first = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
 }
 
 /// Rejects a reason that is empty, or too long to be recorded in full.

@@ -1,11 +1,13 @@
 //! What commands do besides their subject, found by applying them to a copy of the state. Plans,
 //! approval requests, moves and the responses to removals show these lines.
 
+use std::collections::BTreeSet;
+
 use tollbook_audit::actions::ObjectKind;
 use tollbook_base::times::time;
 use tollbook_state::catalog::{GrantChange, PolicyChange, ServerChange, StateChange, TeamChange};
 use tollbook_state::command::{Command, LockId, Micros, TeamObject};
-use tollbook_state::{ChangeTrial, NamedObject, State, TrialStep};
+use tollbook_state::{ApprovalStatus, ChangeTrial, NamedObject, State, TrialStep};
 
 use crate::AdminContext;
 use crate::teams::describe::holder;
@@ -24,9 +26,25 @@ pub(crate) struct EffectScope<'a> {
     pub(crate) team: Option<&'a str>,
     /// The team of a reader who has no central role.
     pub(crate) reader: Option<&'a str>,
+    /// The request whose own commands these are.
+    pub(crate) request: Option<&'a str>,
 }
 
 impl EffectScope<'_> {
+    /// The other requests that a step voids, as far as the reader may know of them.
+    fn ended_requests(
+        self,
+        trial: &mut ChangeTrial<'_>,
+        step: &mut TrialStep,
+    ) -> Vec<(String, ApprovalStatus)> {
+        let mut ended = trial.ended_requests(step);
+        ended.retain(|(id, _)| {
+            self.request != Some(id)
+                && (self.reader.is_none() || self.reader == step.before.team_of_request(id))
+        });
+        ended
+    }
+
     /// A team does not see central locks, which can be about an investigation.
     pub(crate) fn shows(self, state: &State, object: &NamedObject) -> bool {
         let lock = LockId::parse(&object.name).filter(|_| object.kind == ObjectKind::Lock);
@@ -50,8 +68,12 @@ pub(crate) fn of_commands(
     commands: &[Command],
 ) -> Vec<SideEffects> {
     let mut trial = ChangeTrial::new(whole, scope.team);
+    let mut counted = BTreeSet::new();
     let of_one = |command| {
-        let TrialStep { before, changed, .. } = trial.apply(std::slice::from_ref(command));
+        let mut step = trial.apply(std::slice::from_ref(command));
+        let mut ended = scope.ended_requests(&mut trial, &mut step);
+        ended.retain(|(id, _)| counted.insert(id.clone()));
+        let TrialStep { before, changed, .. } = step;
         let change = StateChange::of(command);
         let count = |kind| changed.iter().filter(|it| it.kind == kind).count();
         let mut effects = SideEffects::default();
@@ -61,9 +83,37 @@ pub(crate) fn of_commands(
                 effects.add(&before, trial.state(), object);
             }
         }
+        effects.lines.extend(counted_requests(&ended).map(|it| format!("voids {it}")));
         effects
     };
     commands.iter().map(of_one).collect()
+}
+
+/// The requests that a command would void, such as `2 pending requests`.
+pub(crate) fn voided_by(
+    whole: &State,
+    scope: EffectScope<'_>,
+    command: &Command,
+) -> Option<String> {
+    let mut trial = ChangeTrial::new(whole, scope.team);
+    let mut step = trial.apply(std::slice::from_ref(command));
+    counted_requests(&scope.ended_requests(&mut trial, &mut step))
+}
+
+/// A warning for the author of a command that this request is about to commit.
+pub(crate) fn void_warning(context: &AdminContext, command: &Command) -> Option<String> {
+    let scope = context.replica.effect_scope();
+    let requests = context.replica.whole().read(|state| voided_by(state, scope, command))?;
+    Some(format!("this change voids {requests}, which must be made and approved again"))
+}
+
+fn counted_requests(ended: &[(String, ApprovalStatus)]) -> Option<String> {
+    let approved = ended.iter().filter(|(_, status)| *status == ApprovalStatus::Approved).count();
+    let counts = [(ended.len() - approved, "pending"), (approved, "approved")];
+    let counts = counts.iter().filter(|(count, _)| *count > 0);
+    let counts = Vec::from_iter(counts.map(|(count, status)| format!("{count} {status}")));
+    let noun = if ended.len() == 1 { "request" } else { "requests" };
+    (!ended.is_empty()).then(|| format!("{} {noun}", counts.join(" and ")))
 }
 
 /// Counters belong to the ID of a server or a grant, and not to its name.

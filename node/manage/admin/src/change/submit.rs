@@ -18,8 +18,8 @@ use tollbook_state::command::{
 };
 use tollbook_state::{ApprovalStatus, CommandResult, State, limits};
 
-use super::checks;
 use super::keys::KeysNeeded;
+use super::{checks, unstated};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond;
@@ -49,20 +49,19 @@ pub(crate) async fn commit_all(
     title: String,
     commands: &[Command],
 ) -> Result<CommandResult, AdminApiError> {
-    commit_as(context, actor, title, commands, ChangeKind::Change).await
+    unstated::check(context, commands).await?;
+    propose_all(context, actor, title, commands).await
 }
 
-/// Like [`commit_all`], for commands that the state machine cannot classify by itself.
-pub(crate) async fn commit_as(
+async fn propose_all(
     context: &AdminContext,
     actor: &Actor,
     mut title: String,
     commands: &[Command],
-    kind: ChangeKind,
 ) -> Result<CommandResult, AdminApiError> {
     title.truncate(title.floor_char_boundary(limits::TITLE_BYTES));
     let set = ChangeSet::new(actor.0.clone(), title, None, commands);
-    match propose(context, ProposedChange::Set(set), kind).await? {
+    match propose(context, ProposedChange::Set(set), ChangeKind::Change).await? {
         (_, Some(request)) => Err(pending(context, actor, request, "")),
         (result, None) => Ok(result),
     }
@@ -75,10 +74,11 @@ pub(crate) async fn unless_approval_is_needed(
     title: String,
     commands: &[Command],
 ) -> Result<(), AdminApiError> {
+    unstated::check(context, commands).await?;
     if !context.replica.needs_approval(commands) {
         return Ok(());
     }
-    let result = commit_all(context, actor, title, commands).await?;
+    let result = propose_all(context, actor, title, commands).await?;
     // The mode was relaxed in between, so the set may have been applied at once.
     problem::done(result).and(Err(CommitError::Unknown.into()))
 }

@@ -13,7 +13,7 @@ use tollbook_state::{ExternalCheck, State as ClusterState};
 use super::operations::{self, find, unknown};
 use super::samples;
 use crate::AdminContext;
-use crate::teams::operations::listed;
+use crate::change::checks::listed;
 use crate::web::named_change::NamedChange;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, JsonBody};

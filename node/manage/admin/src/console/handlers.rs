@@ -151,16 +151,16 @@ pub(crate) fn ticket_holder(
         None => Err(AdminApiError::LinkUnknown),
         Some(ticket) if ticket.is_used => Err(AdminApiError::LinkUsed),
         Some(ticket) if ticket.until <= respond::now(context) => Err(AdminApiError::LinkLate),
-        Some(ticket) if is_suspended(context, &ticket.holder) => Err(AdminApiError::UserSuspended),
-        Some(ticket) => Ok(ticket.holder),
+        Some(ticket) => check_holder(context, &ticket.holder).map(|()| ticket.holder),
     }
 }
 
-fn is_suspended(context: &AdminContext, holder: &TicketHolder) -> bool {
-    context.replica.read(|state| match holder {
-        TicketHolder::Grant(grant) => state.is_grant_suspended(grant),
-        TicketHolder::Role(user, _) | TicketHolder::User(user) => state.is_suspended(user),
-    })
+fn check_holder(context: &AdminContext, holder: &TicketHolder) -> Result<(), AdminApiError> {
+    let user = match holder {
+        TicketHolder::Grant(id) => context.replica.read(|state| state.grant(id)?.owner.clone()),
+        TicketHolder::Role(user, _) | TicketHolder::User(user) => Some(user.clone()),
+    };
+    Ok(user.map_or(Ok(()), |user| guard::check_not_shut_out(context, &user))?)
 }
 
 /// Consumes a single-use ticket. Of two concurrent attempts, one is rejected.

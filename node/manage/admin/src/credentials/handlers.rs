@@ -22,6 +22,7 @@ use tollbook_upstream::tls::check_dates;
 use tollbook_upstream::tls::{ClientIdentity, TlsFileFault};
 
 use crate::change::checks;
+use crate::change::effects;
 use crate::change::keys::KeysNeeded;
 use crate::change::submit::{self, check_version};
 use crate::web::guard::Actor;
@@ -119,6 +120,7 @@ pub(crate) async fn set(
         let put = put.map_err(AdminApiError::Sealed)?;
         let version = put.expected.saturating_add(1);
         let put = Command::Vault(VaultCommand::CredentialPut(put));
+        let warnings = Vec::from_iter(effects::void_warning(&context, &put));
         let result =
             submit::commit(&context, &admin, format!("set credential {name}"), &put).await?;
         // The credential or the data key changed concurrently. Encrypt again for the new version.
@@ -127,7 +129,8 @@ pub(crate) async fn set(
         }
         let record = problem::recorded(result)?;
         let silent = context.probe.wait_until_applied().await;
-        let set = CredentialSet { name, owner: of.owner, version, record, not_yet: silent };
+        let set =
+            CredentialSet { name, owner: of.owner, version, record, not_yet: silent, warnings };
         return respond::object(StatusCode::OK, &set, Some(version));
     }
     Err(AdminApiError::Conflict { revision: 0 })

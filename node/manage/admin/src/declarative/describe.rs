@@ -17,7 +17,7 @@ use tollbook_state::command::{
 };
 use tollbook_state::{Account, State};
 
-use super::items::{compared, field_lines, item, postponed, unknown, weakening};
+use super::items::{compared, field_lines, item, postponed, unknown, weakening, without_access};
 use crate::change::effects::SideEffects;
 use crate::policies::describe::{PolicyTexts, given_by};
 use crate::sets::describe::{ValueView, is_one_change};
@@ -63,6 +63,7 @@ pub(crate) fn plan(
         for SideEffects { lines, widens } in of_group {
             item.details.extend(lines);
             item.widens |= widens;
+            item.only_weakens &= !widens;
         }
         Some(item)
     });
@@ -92,10 +93,10 @@ impl Describer<'_> {
     fn change(&self, group: &[StateChange<'_>], values: &ValueView) -> Option<PlanItem> {
         Some(match *group.first()? {
             StateChange::Approval(change) => self.approval(change)?,
-            StateChange::AuditLog(change) => self.audit_log(change),
+            StateChange::AuditLog(change) => without_access(self.audit_log(change)),
             StateChange::Check(change) => self.external_check(change),
             StateChange::Credential(change) => self.credential(change),
-            StateChange::Destination(change) => self.destination(change),
+            StateChange::Destination(change) => without_access(self.destination(change)),
             StateChange::Grant(change) => self.grant_change(change),
             StateChange::Issuer(change) => self.issuer(change),
             StateChange::Lock(change) => locks::describe::change(self.state, change),
@@ -106,7 +107,7 @@ impl Describer<'_> {
             }
             StateChange::Server(change) => self.server(change),
             StateChange::Set(first) => values.change(self.state, first, group),
-            StateChange::Setting(change) => settings::describe(self.state, change),
+            StateChange::Setting(change) => without_access(settings::describe(self.state, change)),
             StateChange::Sso(change) => self.sso(change),
             StateChange::Team(change) => self.team(change),
             StateChange::Tool(change) => self.tools(change),
@@ -135,7 +136,8 @@ impl Describer<'_> {
             ApprovalChange::Propose { change: ProposedChange::Setting(_, new), .. } => {
                 let old = self.state.two_person();
                 let details = vec![format!("{} -> {}", old.name(), new.name())];
-                PlanItem { widens: *new < old, ..item(Change, "setting", "two_person", details) }
+                let item = item(Change, "setting", "two_person", details);
+                without_access(PlanItem { widens: *new < old, ..item })
             }
             // The link is part of the preceding grant's item.
             ApprovalChange::Link(_) => return None,
@@ -178,12 +180,14 @@ impl Describer<'_> {
                 let uses =
                     servers::describe::credential_uses(self.state, &put.name, put.owner.as_deref());
                 let action = if put.expected == 0 { Add } else { Change };
-                item(action, "credential", &put.name, uses)
+                // Its server's calls have failed without it. A new value lets nobody do more.
+                let widens = action == Add && !uses.is_empty();
+                PlanItem { widens, ..item(action, "credential", &put.name, uses) }
             }
             CredentialChange::Remove { name, owner } => {
                 let result = "a destination stops working without it";
                 let uses = servers::describe::credential_uses(self.state, name, owner);
-                weakening("credential", name, result, uses)
+                without_access(weakening("credential", name, result, uses))
             }
             CredentialChange::RecoveryKeyShown => {
                 let details = vec!["it is never shown again; check that it is stored".to_owned()];
@@ -199,7 +203,11 @@ impl Describer<'_> {
                 let old = old.map(|old| destinations::operations::config(&old.settings));
                 let mut new = destinations::operations::config(settings);
                 new.skip_existing = skips_existing && old.is_none();
-                compared("destination", name, old.as_ref(), &new)
+                // A change can redirect or thin out what an existing one gets.
+                PlanItem {
+                    widens: old.is_some(),
+                    ..compared("destination", name, old.as_ref(), &new)
+                }
             }
             DestinationChange::Remove(name) => {
                 let old = self.state.destination(name);
@@ -274,6 +282,7 @@ impl Describer<'_> {
                     (!description.is_empty()).then(|| format!("description: {description}"));
                 PlanItem { widens: false, ..item(action, "team", name, Vec::from_iter(details)) }
             }
+            TeamChange::Reach(name, reach) => teams::describe::reach(self.state, name, reach),
             TeamChange::Remove(name) => item(Remove, "team", name, Vec::new()),
             TeamChange::Move { objects, to } => {
                 item(Change, "teams", "", teams::describe::effects(self.state, objects, to))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollbook_api::{Configuration, ExportedConfiguration, PolicyConfig};
+use tollbook_control::inherited;
 use tollbook_state::State;
 use tollbook_state::command::Micros;
 
@@ -24,8 +25,12 @@ pub(crate) fn configuration(
     let shadows = BTreeMap::from_iter(
         state.shadows().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text)),
     );
-    let grants = managed_grants(state, team).filter(|one| is_active(one, now));
-    let grants = grants.map(|one| (one.label.clone(), grant(state, one)));
+    let grants = Vec::from_iter(managed_grants(state, team).filter(|one| is_active(one, now)));
+    let of_teams = state.teams().filter(|_| team.is_none());
+    let of_teams = of_teams.flat_map(|(name, _)| inherited::of_team(name, state.team_reach(name)));
+    let reach = grants.iter().filter_map(|one| inherited::of_grant(one)).chain(of_teams);
+    warnings.extend(reach.map(|reach| reach.file_warning()));
+    let grants = grants.into_iter().map(|one| (one.label.clone(), grant(state, one)));
     let roles = assigned_roles(state).filter(|one| now < one.expires);
     let roles = roles.map(|one| {
         (one.user.clone(), role(one, state.role_servers(&one.user), state.further_roles(&one.user)))

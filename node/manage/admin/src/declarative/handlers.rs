@@ -15,10 +15,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use tollbook_api::{CONFIGURATION_BYTES_MAX, ConfigurationApplied, PlanAction, PlanRequest};
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    CHANGE_SETS, ChangeSet, KNOWN_VALUES, Permission, PlanOrigin, ProposedChange, RoleAssignment,
-    SetHolder,
+    AccessCommand, CHANGE_SETS, ChangeKind, ChangeSet, KNOWN_VALUES, Permission, PlanOrigin,
+    ProposedChange, RoleAssignment, SetHolder,
 };
-use tollbook_state::{CommandResult, State as ClusterState};
+use tollbook_state::{CommandResult, State as ClusterState, limits};
 
 use super::export;
 use super::plan::{self, PlanContext, PlannedChanges};
@@ -150,6 +150,10 @@ pub(crate) async fn apply(
     if reviewed.is_some_and(|id| !id.eq_ignore_ascii_case(&planned.plan.id)) {
         return Err(AdminApiError::PlanOutdated);
     }
+    for named in planned.named_removals.chunks(limits::IMPORTED) {
+        let keep = AccessCommand::NamedInFiles(named.to_vec());
+        problem::done(context.replica.unscoped().commit(&keep.into()).await?)?;
+    }
     let request = if planned.commands.is_empty() {
         None
     } else {
@@ -230,7 +234,7 @@ async fn commit(
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
     let read = planned.read.take();
     let proposed =
-        submit::propose_plan(context, ProposedChange::Set(set), planned.kind, read).await;
+        submit::propose_plan(context, ProposedChange::Set(set), ChangeKind::Change, read).await;
     let (result, request) = proposed.map_err(|error| error.of_apply(&planned.issued))?;
     if request.is_some() {
         return Ok(request);

@@ -20,12 +20,13 @@ pub(crate) fn item(action: PlanAction, kind: &str, name: &str, details: Vec<Stri
         kind: kind.to_owned(),
         name: name.to_owned(),
         widens: action != Remove,
+        only_weakens: false,
         details,
         documents: BTreeMap::new(),
     }
 }
 
-/// A removal that weakens a control. `details` says what is removed, and `result` the consequence.
+/// A removal that widens access. `details` says what is removed, and `result` the consequence.
 pub(crate) fn weakening(
     kind: &str,
     name: &str,
@@ -34,6 +35,11 @@ pub(crate) fn weakening(
 ) -> PlanItem {
     details.push(result.to_owned());
     PlanItem { widens: true, ..item(Remove, kind, name, details) }
+}
+
+/// The same item, for a change that concerns only evidence or monitoring.
+pub(crate) fn without_access(item: PlanItem) -> PlanItem {
+    PlanItem { only_weakens: item.widens, ..item }
 }
 
 /// A change that has no description. It warns the approver not to assume that it is harmless.

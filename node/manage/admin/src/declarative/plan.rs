@@ -12,7 +12,7 @@ use tollbook_control::config::StdioSettings;
 use tollbook_gate::health::Health;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{ChangeKind, Command, Micros, RELEASE_1_2, ServerId};
+use tollbook_state::command::{Command, Micros, RELEASE_1_2, RemovedAccess, ServerId};
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
 
@@ -20,8 +20,8 @@ use super::{basis, describe};
 use crate::change::effects::{self, EffectScope};
 use crate::change::keys::KeysNeeded;
 use crate::sets::describe::ValueView;
+use crate::settings;
 use crate::web::problem::AdminApiError;
-use crate::{guardrails, settings};
 
 /// The maximum number of errors in one response.
 pub(crate) const ERRORS_MAX: usize = 100;
@@ -56,15 +56,18 @@ pub(crate) struct PlannedChanges {
     pub(crate) basis: [u8; 32],
     /// The objects that `basis` covers. `None` for all, before cluster version 29.
     pub(crate) read: Option<Vec<String>>,
-    pub(crate) kind: ChangeKind,
     pub(crate) issued: Vec<IssuedGrant>,
     pub(crate) keys: KeysNeeded,
+    /// The removals that these files are the first to be known to name.
+    pub(crate) named_removals: Vec<RemovedAccess>,
     /// The SSO rules, if they change.
     pub(crate) rules: Option<Rules>,
 }
 
 pub(crate) struct Planner<'a> {
     pub(crate) state: &'a State,
+    /// The same, unless `state` is a team's view.
+    pub(crate) whole: &'a State,
     pub(crate) context: &'a PlanContext,
     pub(crate) request: &'a PlanRequest,
     pub(crate) wanted: &'a Configuration,
@@ -88,8 +91,9 @@ pub(crate) fn plan(
     if request.prune && objects == 0 && !request.allow_empty {
         return Err(AdminApiError::PruneAll);
     }
-    let mut planner = Planner::new(state, context, request);
+    let mut planner = Planner::new(state, whole, context, request);
     planner.check_team_boundary();
+    planner.check_recreated();
     if !planner.errors.is_empty() {
         return Err(AdminApiError::Configuration(planner.errors.len(), planner.errors));
     }
@@ -125,8 +129,6 @@ pub(crate) fn plan(
         planner.try_commands(whole);
         planner.describe(whole, scope);
         planner.identify(whole);
-        planner.planned.kind =
-            guardrails::operations::change_kind(whole, &planner.planned.commands);
     }
     let count = planner.errors.len();
     if count > 0 {
@@ -137,15 +139,22 @@ pub(crate) fn plan(
 }
 
 impl<'a> Planner<'a> {
-    fn new(state: &'a State, context: &'a PlanContext, request: &'a PlanRequest) -> Self {
+    fn new(
+        state: &'a State,
+        whole: &'a State,
+        context: &'a PlanContext,
+        request: &'a PlanRequest,
+    ) -> Self {
         let plan = ConfigurationPlan {
             id: String::new(),
             changes: Vec::new(),
             unmanaged: Vec::new(),
             warnings: Vec::new(),
+            conflicts: Vec::new(),
         };
         Self {
             state,
+            whole,
             context,
             request,
             wanted: &request.configuration,
@@ -156,7 +165,7 @@ impl<'a> Planner<'a> {
                 commands: Vec::new(),
                 basis: [0; 32],
                 read: None,
-                kind: ChangeKind::Change,
+                named_removals: Vec::new(),
                 issued: Vec::new(),
                 keys: KeysNeeded::default(),
                 rules: None,
@@ -192,7 +201,8 @@ impl<'a> Planner<'a> {
             None => self.state.configuration_digest(),
         };
         self.planned.read = read;
-        let files = serde_json::to_vec(&(self.wanted, self.request.prune)).unwrap_or_default();
+        let files = (self.wanted, self.request.prune, &self.request.recreate);
+        let files = serde_json::to_vec(&files).unwrap_or_default();
         let id = Sha256::new_with_prefix(self.planned.basis).chain_update(files).finalize();
         self.planned.plan.id = hex(id.get(..ID_BYTES).unwrap_or_default());
     }

@@ -11,6 +11,7 @@ use tollbook_state::{ChangeTrial, CommandResult, State};
 use tollbook_upstream::with_causes;
 
 use super::plan::{Planner, pointer};
+use crate::change::unstated;
 use crate::policies::fit::{FitOptions, PolicyFit};
 use crate::web::problem;
 
@@ -28,6 +29,9 @@ impl Planner<'_> {
             failures.find(|it| matches!(it, CommandResult::Full(_) | CommandResult::Rejected(_)));
         if let Some(Err(refusal)) = refused.map(problem::done) {
             return self.error(&[], with_causes(&refusal));
+        }
+        if let Err(refusal) = unstated::compare(whole, trial.state(), &self.planned.commands) {
+            self.error(&[], refusal.to_string());
         }
         match team {
             Some(team) => self.compare_policies(&trial.state().team_view(team)),

@@ -12,7 +12,7 @@ use tollbook_state::command::{GrantPut, GrantRotate, ServerId};
 
 use super::export;
 use crate::declarative::describe::Describer;
-use crate::declarative::items::{compared, field_lines, item, postponed};
+use crate::declarative::items::{compared, field_lines, item, postponed, without_access};
 
 impl Describer<'_> {
     pub(crate) fn grant_change(&self, change: GrantChange<'_>) -> PlanItem {
@@ -25,6 +25,15 @@ impl Describer<'_> {
             }
             GrantChange::EndRequested(grant) => {
                 item(Remove, "requested access of grant", &self.grant_name(&grant), Vec::new())
+            }
+            GrantChange::Isolate(grant, true) => {
+                let effect = "what its agent reads through other grants does not count".to_owned();
+                let item = item(Add, "isolation of grant", &self.grant_name(&grant), vec![effect]);
+                let was_isolated = self.state.grant(&grant).and_then(Grant::isolation).is_some();
+                without_access(PlanItem { widens: !was_isolated, ..item })
+            }
+            GrantChange::Isolate(grant, false) => {
+                item(Remove, "isolation of grant", &self.grant_name(&grant), Vec::new())
             }
             GrantChange::Rotate(rotate) => self.rotation(rotate),
             GrantChange::Bind(grant, binding) => {
@@ -61,13 +70,17 @@ impl Describer<'_> {
             policy: put.policy.clone(),
             owner: put.owner.clone(),
             expires: put.expires.map(time),
-            // A change of the binding is an item of its own.
+            // A change of these is an item of its own.
             binding: None,
+            isolated: false,
             issuer: GrantPut::issuer_in(&put.token, old.map_or(options, |old| &old.options))
                 .map(str::to_owned),
         };
-        let before =
-            old.map(|old| GrantConfig { binding: None, ..export::own_terms(self.state, old) });
+        let before = old.map(|old| GrantConfig {
+            binding: None,
+            isolated: false,
+            ..export::own_terms(self.state, old)
+        });
         let mut item = compared("grant", &put.label, before.as_ref(), &new);
         let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
         item.widens = false;

@@ -2,7 +2,7 @@
 
 use tollbook_api::{GrantConfig, GrantServerConfig};
 use tollbook_base::times;
-use tollbook_state::command::{Micros, ServerId};
+use tollbook_state::command::{Micros, ReachOrigin, ServerId};
 use tollbook_state::is_name_of_team;
 use tollbook_state::{Grant, State, default_prefix};
 
@@ -56,5 +56,6 @@ pub(crate) fn own_terms(state: &State, grant: &Grant) -> GrantConfig {
         expires: grant.expires.map(times::time),
         binding: state.binding(&grant.id).map(Into::into),
         issuer: grant.issuer().map(str::to_owned),
+        isolated: grant.isolation() == Some(ReachOrigin::Stated),
     }
 }

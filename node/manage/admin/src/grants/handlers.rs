@@ -135,6 +135,10 @@ pub(crate) async fn create(
         operations::bind(state, &admin.0, GrantId(token.id()), new.binding.as_ref())
     };
     commands.extend(context.replica.read(bind)?);
+    if new.isolated {
+        let grant = (GrantId(token.id()), new.owner.as_deref());
+        commands.push(context.replica.read(|it| operations::isolate(it, &admin.0, grant, true))?);
+    }
     commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
     let (title, secret) = (
         format!("create grant {}", new.name),
@@ -180,7 +184,7 @@ async fn commit_new(
         }
         problem::done(result)
     };
-    if new.more_servers.is_empty() && new.binding.is_none() {
+    if new.more_servers.is_empty() && new.binding.is_none() && !new.isolated {
         for command in commands {
             checked(context.replica.commit(command).await?)?;
         }
@@ -316,28 +320,51 @@ pub(crate) async fn extend(
     changed(change, &grant.id, revision)
 }
 
-/// Assigns another policy to a grant. Its tokens stay valid.
+/// Assigns another policy to a grant, or changes its isolation. Its tokens stay valid.
 pub(crate) async fn set(
     change: NamedChange,
     unlisted: Unlisted,
-    JsonBody(GrantChange { policy }): JsonBody<GrantChange>,
+    JsonBody(GrantChange { policy, isolated }): JsonBody<GrantChange>,
 ) -> Result<Response, AdminApiError> {
-    let target = change.target(|state, name| {
-        let grant = unrevoked(state, name)?;
-        if grant.0.server == ServerId::ALL {
-            let advice = "each of them has its own policy; choose one with `--server`";
-            return Err(AdminApiError::GrantServers(advice.to_owned()));
+    let (grant, held_to) = change.target(unrevoked).await?;
+    let (context, actor) = (&change.context, &change.actor.0);
+    let mut commands = Vec::new();
+    if let Some(policy) = policy {
+        context.replica.read(|state| check_new_policy(state, &grant, &policy))?;
+        let given = GivenPolicy { policy: policy.clone(), server: grant.server };
+        check_grants(context, vec![given], unlisted).await?;
+        commands.push(operations::update(actor, &grant, |put| put.policy = Some(policy)));
+    }
+    if let Some(is_isolated) = isolated {
+        commands.push(context.replica.read(|state| {
+            let whole = (state.token_holder(&grant).id, grant.owner.as_deref());
+            operations::isolate(state, actor, whole, is_isolated)
+        })?);
+    }
+    match &commands[..] {
+        [] => {
+            let reason = "name what to change: `policy`, `isolated` or both".to_owned();
+            return Err(AdminApiError::Query { reason });
         }
-        hooks::check_assigned_policy(state, grant.0.server, &policy)?;
-        policies::operations::check_exists(state, &policy).and(Ok(grant))
-    });
-    let (grant, held_to) = target.await?;
-    let given = GivenPolicy { policy: policy.clone(), server: grant.server };
-    check_grants(&change.context, vec![given], unlisted).await?;
-    let put = operations::update(&change.actor.0, &grant, |put| put.policy = Some(policy));
-    let revision = change.commit("change grant", &put, unknown, held_to).await?;
-    change.context.probe.wait_until_applied().await;
-    changed(change, &grant.id, revision)
+        [only] => drop(change.commit("change grant", only, unknown, held_to).await?),
+        both => {
+            let title = format!("change grant {}", change.name);
+            let result = submit::commit_all(context, &change.actor, title, both).await?;
+            problem::put(result, &change.name, unknown, held_to)?;
+        }
+    }
+    context.probe.wait_until_applied().await;
+    let revision = context.replica.read(|state| state.grant(&grant.id).map(|it| it.revision));
+    changed(change, &grant.id, revision.unwrap_or_default())
+}
+
+fn check_new_policy(state: &ClusterState, grant: &Grant, name: &str) -> Result<(), AdminApiError> {
+    if grant.server == ServerId::ALL {
+        let advice = "each of them has its own policy; choose one with `--server`";
+        return Err(AdminApiError::GrantServers(advice.to_owned()));
+    }
+    hooks::check_assigned_policy(state, grant.server, name)?;
+    policies::operations::check_exists(state, name)
 }
 
 /// Replaces what the sender of a grant's token must prove.
@@ -484,6 +511,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
         parent: parent.map(|parent| parent.label.clone()),
         binding: state.binding(&state.token_holder(grant).id).map(Into::into),
         issuer: state.token_holder(grant).issuer().map(str::to_owned),
+        isolated: state.token_holder(grant).isolation().is_some(),
         requested_until: grant.requested().map(|access| times::time(access.until)),
     }
 }

@@ -5,6 +5,7 @@ mod confirmations;
 mod requests;
 mod sources;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ use crate::console::handlers::{ticket_holder, use_ticket};
 use crate::console::{self, sessions, static_files};
 use crate::web::guard::{self, Actor};
 use crate::web::named_change::NamedChange;
-use crate::web::problem::AdminApiError;
+use crate::web::problem::{AccessRefusal, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
 use crate::{AdminContext, credentials, sets};
 
@@ -69,7 +70,10 @@ impl FromRequestParts<Arc<AdminContext>> for MyAccessCaller {
         check_page(context, &parts.method, &parts.headers)?;
         let session =
             sessions::of_cookie(&parts.headers, COOKIE).ok_or(AdminApiError::SessionOver)?;
-        let find = || ticket_holder(context, session).map_err(|_| AdminApiError::SessionOver);
+        let find = || match ticket_holder(context, session) {
+            Err(locked @ AdminApiError::Access(AccessRefusal::Locked)) => Err(locked),
+            found => found.map_err(|_| AdminApiError::SessionOver),
+        };
         // Check locally first, so that unauthenticated requests never cause a query to the leader.
         find()?;
         respond::catch_up(context).await?;
@@ -136,6 +140,17 @@ impl MyAccessCaller {
         own
     }
 
+    /// The servers that the SSO rules give the caller, and for which no client has signed in yet.
+    fn unused_access(&self, state: &ClusterState, now: Micros) -> Vec<Grant> {
+        let Some(user) = self.user(state).and_then(|name| state.sso_user(name)) else {
+            return Vec::new();
+        };
+        let standing = state.standing_access(&user.owner, &user.groups).into_iter();
+        let unused = standing.filter(|(server, _)| !user.grants.contains_key(server));
+        let grant = |(server, policy)| Grant::of_future_sign_in(&user.owner, server, policy, now);
+        unused.map(grant).collect()
+    }
+
     /// Returns one of the caller's grants, and the actor for audit records.
     fn grant(
         &self,
@@ -196,13 +211,19 @@ async fn list(
 ) -> Result<Response, AdminApiError> {
     let system = client_config::system(&headers);
     let own = respond::blocking(move || {
-        let (now, own) = (
-            respond::now(&context),
-            context
-                .replica
-                .read(|state| Vec::from_iter(visitor.grants(state).into_iter().cloned())),
-        );
-        Vec::from_iter(own.iter().map(|grant| shown(&context, grant, system, now)))
+        let now = respond::now(&context);
+        let (own, unused) = context.replica.read(|state| {
+            let own = Vec::from_iter(visitor.grants(state).into_iter().cloned());
+            (own, visitor.unused_access(state, now))
+        });
+        let own = own.iter().map(|grant| shown(&context, grant, system, now));
+        // Keys are stored through a grant.
+        let unused = unused.iter().map(|grant| OwnGrant {
+            is_unused: true,
+            keys: BTreeMap::new(),
+            ..shown(&context, grant, system, now)
+        });
+        Vec::from_iter(own.chain(unused))
     });
     respond::object(StatusCode::OK, &own.await?, None)
 }
@@ -235,6 +256,7 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
         keys,
         clients: client_config::lines(&usage.grant, system),
         usage,
+        is_unused: false,
     }
 }
 

@@ -6,16 +6,16 @@ use tollbook_api::GrantBinding;
 use tollbook_gate::sender::{canonical_identity, parse_network};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_identity::tickets::TicketPurpose;
+use tollbook_state::command::{AccessCommand, GrantOption, RELEASE_1_1, RELEASE_2_0, TokenHash};
 use tollbook_state::command::{
     Command, ConsoleCommand, GrantId, GrantPut, Micros, SENDERS, SenderBinding, SenderCommand,
     ServerId, TicketHolder,
 };
-use tollbook_state::command::{GrantOption, RELEASE_1_1, TokenHash};
 use tollbook_state::{Grant, State, limits};
 
 use crate::change::checks;
 use crate::issuers::operations::placeholder;
-use crate::web::problem::AdminApiError;
+use crate::web::problem::{AccessRefusal, AdminApiError};
 
 const LINK_FOR: Duration = Duration::from_hours(72);
 
@@ -38,6 +38,7 @@ pub(crate) fn create(
 ) -> Result<(Command, Token), AdminApiError> {
     checks::name("grant", terms.name)?;
     checks::user(state, terms.owner)?;
+    terms.owner.map_or(Ok(()), |owner| checks::not_offboarded(state, owner))?;
     let token = Token::generate(TokenClass::Grant).map_err(|_| AdminApiError::Random)?;
     let placeholder = terms.issuer.map(|name| placeholder(state, name));
     let put = GrantPut {
@@ -92,6 +93,20 @@ pub(crate) fn update(actor: &str, grant: &Grant, change: impl FnOnce(&mut GrantP
     };
     change(&mut put);
     Command::GrantPut(put)
+}
+
+/// Builds the command that states or withdraws that a grant, given with its user, stands alone.
+pub(crate) fn isolate(
+    state: &State,
+    actor: &str,
+    (grant, owner): (GrantId, Option<&str>),
+    is_isolated: bool,
+) -> Result<Command, AdminApiError> {
+    if is_isolated && owner.is_some() {
+        return Err(AccessRefusal::IsolatedWithUser.into());
+    }
+    checks::version(state, RELEASE_2_0)?;
+    Ok(AccessCommand::Isolate { actor: actor.to_owned(), grant, is_isolated }.into())
 }
 
 /// Rejects a binding without conditions, whose grant would work from anywhere.

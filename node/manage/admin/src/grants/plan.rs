@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use tollbook_api::{GrantConfig, IssuedGrant};
-use tollbook_base::times::time;
+use tollbook_control::inherited;
 use tollbook_gate::token::Token;
 use tollbook_state::Grant;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{Command, GrantId, ServerId};
+use tollbook_state::command::{Command, GrantId, ReachOrigin, RemovedAccess, ServerId};
 
 use super::grant_servers::{PartPlan, PartTerms};
 use super::operations::GrantTerms;
@@ -25,26 +25,69 @@ impl Planner<'_> {
             let servers = self.wanted_servers(name, wanted);
             let expiry = WantedExpiry::read(wanted.expires.as_deref(), self.context.now);
             let expiry = self.at(&["grants", name, "expires"], expiry);
-            let Some((servers, expiry)) = servers.zip(expiry) else {
+            let Some((mut servers, expiry)) = servers.zip(expiry) else {
                 continue;
             };
-            match self.state.grant_by_label(name) {
+            let old = self.state.grant_by_label(name);
+            if old.is_none() && expiry.at <= self.context.now {
+                self.warn(format!("grant `{name}` is not created, because its date has passed"));
+                continue;
+            }
+            if !self.may_have_grant(name, wanted, old, &mut servers) {
+                continue;
+            }
+            match old {
                 Some(old) => self.change_grant(old, wanted, &servers, expiry),
-                None => {
-                    let when =
-                        self.state.grants_labelled(name).filter_map(|it| it.revoked_at).max();
-                    if let Some(when) = when.filter(|_| self.context.now < expiry.at) {
-                        self.warn(format!(
-                            "grant `{name}` was revoked at {}; the files create it again, with a \
-                             new token",
-                            time(when)
-                        ));
-                    }
-                    self.create_grant(name, wanted, &servers, expiry);
-                }
+                None => self.create_grant(name, wanted, &servers, expiry),
             }
         }
         self.check_hook_policies();
+    }
+
+    /// Whether the grant can be planned. Takes out the servers that were removed from it.
+    fn may_have_grant(
+        &mut self,
+        name: &str,
+        wanted: &GrantConfig,
+        old: Option<&Grant>,
+        servers: &mut Vec<PartTerms<'_>>,
+    ) -> bool {
+        let state = self.state;
+        if let Some(owner) = &wanted.owner
+            && old.is_none_or(|old| !state.is_owned_by(old.owner.as_deref(), owner))
+            && self.conflicts_with_offboarding(owner, &format!("grant `{name}`"))
+        {
+            return false;
+        }
+        if old.is_none() && self.conflicts_with_removal(RemovedAccess::Grant(name.to_owned())) {
+            return false;
+        }
+        let had_servers = !servers.is_empty();
+        servers.retain(|one| {
+            let mut parts = old.into_iter().flat_map(|old| state.parts_of(old));
+            let access = || RemovedAccess::Server { grant: name.into(), server: one.name.into() };
+            parts.any(|(_, part)| part.server == one.server)
+                || !self.conflicts_with_removal(access())
+        });
+        old.is_some() || !had_servers || !servers.is_empty()
+    }
+
+    /// Files that do not state an inherited isolation leave it as it is.
+    fn isolate(&mut self, name: &str, grant: GrantId, old: Option<&Grant>, wanted: &GrantConfig) {
+        if let Some(reach) = old.and_then(inherited::of_grant).filter(|_| !wanted.isolated) {
+            return self.warn(reach.file_warning());
+        }
+        if wanted.isolated != (old.and_then(Grant::isolation) == Some(ReachOrigin::Stated)) {
+            let owner = wanted.owner.as_deref();
+            let command = operations::isolate(
+                self.state,
+                &self.context.actor,
+                (grant, owner),
+                wanted.isolated,
+            );
+            let command = self.at(&["grants", name, "isolated"], command);
+            self.planned.commands.extend(command);
+        }
     }
 
     /// Checks each policy that a grant or an SSO rule gives a hooks server after the change.
@@ -130,6 +173,7 @@ impl Planner<'_> {
         }
         self.change_servers(old, servers);
         self.bind(name, old.id, wanted);
+        self.isolate(name, old.id, Some(old), wanted);
     }
 
     /// The current name of the user who was formerly called `name`, unless another user has that
@@ -168,11 +212,6 @@ impl Planner<'_> {
                 .warn(format!("grant `{name}` is not created, because its date has passed"));
         }
         let owner = wanted.owner.as_deref();
-        if owner.and_then(|user| self.state.sso_user(user)).is_some_and(|user| user.removed) {
-            let message = "this user was offboarded; remove the grant from the files, or run \
-                           `tollbook user allow`";
-            return self.error(&["grants", name, "owner"], message.to_owned());
-        }
         if let Some(owner) = owner {
             self.renamed_to(owner);
         } else if self.is_hooks(&wanted.server) {
@@ -195,6 +234,7 @@ impl Planner<'_> {
         };
         self.push(command);
         self.bind(name, GrantId(token.id()), wanted);
+        self.isolate(name, GrantId(token.id()), None, wanted);
         let plan = PartPlan::of_new(&context.actor, GrantId(token.id()), owner, own);
         self.add_servers(name, plan, servers.iter().skip(own.iter().len()));
         if wanted.issuer.is_none() {

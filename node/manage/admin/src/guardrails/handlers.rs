@@ -9,13 +9,11 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::GuardrailConfig;
-use tollbook_state::command::{
-    ChangeKind, Command, GuardrailScope, RELEASE_1_1, RELEASE_1_2, TeamCommand,
-};
+use tollbook_state::command::{Command, GuardrailScope, RELEASE_1_1, RELEASE_1_2, TeamCommand};
 use tollbook_state::errors::TeamFault;
 
 use super::operations;
-use crate::change::submit;
+use crate::change::{effects, submit};
 use crate::policies::fit::{self, FitOptions, PolicyFit, Unlisted};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
@@ -136,13 +134,8 @@ async fn commit(
         shown.warnings.extend(fit.unless_refused()?.sentences());
     }
     let title = format!("{} guardrail {policy}", if detaches { "detach" } else { "attach" });
-    let commands = std::slice::from_ref(&command);
-    let kind = context.replica.read(|state| operations::change_kind(state, commands));
-    let result = if kind == ChangeKind::Change {
-        submit::commit(context, admin, title, &command).await
-    } else {
-        submit::commit_as(context, admin, title, commands, kind).await
-    };
+    shown.warnings.extend(effects::void_warning(context, &command));
+    let result = submit::commit(context, admin, title, &command).await;
     let result = result.map_err(|error| error.with_warnings(&shown.warnings))?;
     problem::put(result, policy, policies::operations::unknown, None)?;
     context.probe.wait_until_applied().await;

@@ -6,14 +6,11 @@ use serde_json::Value;
 
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_audit::hex;
-use tollbook_policy::{guardrail_fault, redacts_before_check};
+use tollbook_policy::guardrail_fault;
 use tollbook_state::State;
-use tollbook_state::catalog::{StateChange, TeamChange};
-use tollbook_state::command::{
-    ChangeKind, Command, GuardrailScope, RELEASE_1_2, ServerId, TwoPersonMode,
-};
+use tollbook_state::command::{GuardrailScope, ServerId};
 
-use crate::policies::{self, operations::parsed};
+use crate::policies;
 use crate::servers::hooks;
 use crate::web::problem::AdminApiError;
 
@@ -26,28 +23,6 @@ pub(crate) fn check_policy(name: &str, text: &str) -> Result<(), AdminApiError> 
 /// Checks a policy's new text, if the policy is a guardrail.
 pub(crate) fn check_revision(state: &State, name: &str, text: &str) -> Result<(), AdminApiError> {
     if state.is_guardrail(name) { check_policy(name, text) } else { Ok(()) }
-}
-
-/// In the mode `loosens`, attaching a guardrail waits only if one of its redactions could hide
-/// something from another policy's check. The state machine does not read policies.
-pub(crate) fn change_kind(state: &State, commands: &[Command]) -> ChangeKind {
-    let hides = |name: &str| {
-        let Some(own) = state.policy(name).and_then(|it| parsed(&it.text)) else {
-            return false;
-        };
-        let others = state.policies().filter(|it| it.name != name && it.text.contains("check"));
-        let mut others = others.filter_map(|it| parsed(&it.text));
-        others.any(|other| redacts_before_check(None, own.root(), other.root()))
-    };
-    let attaches_redaction = |command| {
-        matches!(StateChange::of(command), StateChange::Team(
-            TeamChange::Guardrail { policy, .. } | TeamChange::Attach { policy, .. }
-        ) if hides(policy))
-    };
-    let waits = state.two_person() == TwoPersonMode::Loosens
-        && state.version() >= RELEASE_1_2
-        && commands.iter().any(attaches_redaction);
-    if waits { ChangeKind::Proposal } else { ChangeKind::Change }
 }
 
 pub(crate) fn scopes(

@@ -9,9 +9,9 @@ use http::StatusCode;
 
 use tollbook_api::{LockEnd, LockInfo, LockRemoval, NewLock};
 use tollbook_base::times;
-use tollbook_state::StoredLock;
 use tollbook_state::command::Permission;
 use tollbook_state::command::{LockCommand, LockId, LockSource, LockTerms, RoleAssignment};
+use tollbook_state::{ApprovalFailure, StoredLock};
 
 use super::operations;
 use crate::AdminContext;
@@ -132,6 +132,10 @@ async fn commit(
     (verb, lock): (&str, &LockInfo),
     command: LockCommand,
 ) -> Result<(), AdminApiError> {
+    // The state refuses it too, but only after an approval that could not help.
+    if context.replica.whole().read(|state| state.lifts_own_lock(&command)) {
+        return Err(AdminApiError::NotDecided(ApprovalFailure::OwnLock));
+    }
     let title = format!("{verb} lock {} ({})", lock.id, lock.target);
     let result = submit::commit(context, admin, title, &command.into()).await?;
     problem::put(result, &lock.id, AdminApiError::LockUnknown, None)?;

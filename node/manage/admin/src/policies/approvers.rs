@@ -31,7 +31,7 @@ pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Findin
     }
     let active = state.staff().filter(|it| state.now() < it.expires);
     let approvers = active.filter(|it| state.is_any_approver(&it.user)).map(|it| &*it.user);
-    let approvers = Vec::from_iter(approvers.filter(|user| !state.is_suspended(user)));
+    let approvers = Vec::from_iter(approvers.filter(|user| !state.is_shut_out(user, state.now())));
     let groups = Vec::from_iter(approvers.iter().filter_map(|it| state.groups_of(it)).flatten());
     let mut warn = |name: &str, message: String, help: &str| {
         if all.iter().all(|known| known.message != message) {

@@ -49,8 +49,11 @@ impl<'a> PolicyTexts<'a> {
         // The differences of a new policy would only repeat its text.
         let details = if action == Add { Vec::new() } else { lines(&differences) };
         let mut item = item(action, "policy", &put.name, details);
-        // A new policy allows nothing until a grant or an SSO rule names it.
-        let is_used = action == Change || self.used.contains(&put.name);
+        // A policy decides nothing until a grant, an SSO rule or a guardrail names it. A team's
+        // view lacks only central policies.
+        let is_used = self.used.contains(&put.name)
+            || self.state.is_guardrail(&put.name)
+            || self.state.grants_with_policy(&put.name).next().is_some();
         item.widens = is_used && (widens || differences.is_empty());
         self.attach(&mut item, &put.name);
         item

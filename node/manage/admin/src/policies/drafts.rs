@@ -20,6 +20,7 @@ use super::fit::Unlisted;
 use super::{handlers, operations};
 use crate::AdminContext;
 use crate::audit::evidence;
+use crate::declarative;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::{self, QueryParams};
@@ -54,6 +55,13 @@ pub(crate) async fn check(
     let mut warnings = super::approvers::warnings_for(&context, &policy, &put.text);
     let fit = handlers::fit(&context, &put, Unlisted(false)).await?;
     warnings.extend(operations::findings(&fit.findings));
+    match handlers::check_effects(&context, &put).await {
+        // A draft is shown with what its `apply` would refuse.
+        Err(AdminApiError::Access(refusal)) => {
+            warnings.push(declarative::plan::error_at("refused", &[], refusal.to_string()));
+        }
+        checked => warnings.extend(checked?),
+    }
     let replica = context.replica.clone();
     let classify = move || replica.read(|state| operations::change_kind(state, &put));
     let kind = respond::blocking(classify).await?;

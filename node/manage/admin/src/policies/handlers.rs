@@ -14,7 +14,7 @@ use tollbook_state::{CommandResult, Policy, State as ClusterState};
 
 use super::fit::{self, FitOptions, PolicyFit, Unlisted};
 use super::operations::{self, unknown};
-use crate::change::{checks, submit};
+use crate::change::{checks, effects, submit, unstated};
 use crate::servers::hooks;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
@@ -110,6 +110,20 @@ pub(crate) async fn fit(
     .await
 }
 
+/// Rejects a draft that switches a control off unstated. Warns of the requests that it voids.
+pub(crate) async fn check_effects(
+    context: &AdminContext,
+    put: &PolicyPut,
+) -> Result<Option<api::Finding>, AdminApiError> {
+    let command = Command::PolicyPut(put.clone());
+    unstated::check(context, std::slice::from_ref(&command)).await?;
+    let warning = effects::void_warning(context, &command);
+    Ok(warning.map(|message| api::Finding {
+        severity: api::Severity::Warning,
+        ..declarative::plan::error_at("voids-requests", &[], message)
+    }))
+}
+
 async fn put(
     change: NamedChange,
     unlisted: Unlisted,
@@ -134,6 +148,7 @@ async fn put(
     warnings.extend(operations::findings(
         &fit(&context, &put, unlisted).await?.unless_refused()?.findings,
     ));
+    warnings.extend(check_effects(&context, &put).await?);
     submit::create_keys(&context, &change.actor, keys).await?;
     if kind.is_none()
         && context.replica.read(|state| state.needs_two_person_approval(&name, ChangeKind::Change))

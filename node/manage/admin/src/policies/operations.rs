@@ -6,13 +6,13 @@ use tollbook_api::{Finding, PolicyDifference};
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{
-    LanguageVersion, Policy, check_among, diff, is_stricter, only_restricts, redacts_before_check,
+    LanguageVersion, Policy, check_among, diff, only_restricts, redacts_before_check,
 };
 use tollbook_state::State;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
     ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyPut, RELEASE_1_1,
-    RELEASE_1_2, RELEASE_2_0, SHADOWS, TOOL_CONTROL, TwoPersonMode,
+    RELEASE_1_2, RELEASE_2_0, SHADOWS, TOOL_CONTROL,
 };
 
 use crate::change::checks;
@@ -113,13 +113,9 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     if guardrails.values().any(hides_from) {
         return ChangeKind::Change;
     }
-    if state.two_person() != TwoPersonMode::Everything || state.version() < LOCKS {
-        let is_stricter = is_stricter(old.root(), new.root());
-        return if is_stricter { ChangeKind::Tightening(digest) } else { ChangeKind::Change };
-    }
     let named = only_restricts(old.root(), new.root());
     let is_listed = |tool: &String| servers.iter().all(|id| state.tool(*id, tool).is_some());
-    if named.is_some_and(|tools| tools.iter().all(is_listed)) {
+    if state.version() >= LOCKS && named.is_some_and(|tools| tools.iter().all(is_listed)) {
         ChangeKind::Restricting(digest)
     } else {
         ChangeKind::Change

@@ -6,7 +6,7 @@ use tollbook_state::State;
 use tollbook_state::command::FurtherRole;
 use tollbook_state::command::RoleAssignment;
 
-use super::{export, operations};
+use super::export;
 use crate::declarative::items::compared;
 
 pub(crate) fn role(
@@ -21,7 +21,7 @@ pub(crate) fn role(
     let before = old.map(|old| export::role(old, old_servers, old_further));
     let mut item =
         compared("role", &staff.user, before.as_ref(), &export::role(staff, servers, further));
-    if operations::is_usable(staff.token) && old.is_none_or(|old| old.token != staff.token) {
+    if staff.token.is_usable() && old.is_none_or(|old| old.token != staff.token) {
         // The approver can ask the user whether this is the hash of their own token.
         item.details.push(format!("token hash: {}", hex(&staff.token.0)));
     } else if let Some(old) = old {

@@ -14,8 +14,6 @@ use tollbook_state::limits;
 use crate::change::checks;
 use crate::web::problem::AdminApiError;
 
-const UNUSABLE_ZEROS: usize = 16;
-
 /// Rejects a name that is reserved or is not a valid user name.
 pub(crate) fn check_name(state: &State, user: &str) -> Result<(), AdminApiError> {
     if is_reserved_actor(user) || checks::user(state, Some(user)).is_err() {
@@ -44,6 +42,7 @@ pub(crate) fn assign(
     let (actor, current) = (actor.to_owned(), state.role_assignment_of(&staff.user));
     if current.is_none() {
         check_name(state, &staff.user)?;
+        checks::not_offboarded(state, &staff.user)?;
     }
     if !servers.is_empty() && staff.role != StaffRole::Approver {
         return Err(AdminApiError::RoleServers);
@@ -124,13 +123,8 @@ pub(crate) fn next_token(
 /// it as unusable.
 pub(crate) fn no_token() -> Result<TokenHash, AdminApiError> {
     let mut hash = new_token()?.hash();
-    hash.0[..UNUSABLE_ZEROS].fill(0);
+    hash.0[..TokenHash::UNUSABLE_ZEROS].fill(0);
     Ok(hash)
-}
-
-/// Whether this can be the hash of a real token, and not a placeholder from [`no_token`].
-pub(crate) fn is_usable(hash: TokenHash) -> bool {
-    !hash.0.starts_with(&[0; UNUSABLE_ZEROS])
 }
 
 pub(crate) fn new_token() -> Result<Token, AdminApiError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tollbook_api::RoleConfig;
 use tollbook_base::times::{after, time};
 use tollbook_state::UserKey;
-use tollbook_state::command::{Permission, RoleAssignment, ToolCommand};
+use tollbook_state::command::{Permission, RemovedAccess, RoleAssignment, ToolCommand};
 
 use super::{export, operations};
 use crate::declarative::expiry::WantedExpiry;
@@ -19,6 +19,10 @@ fn is_approver(role: &RoleConfig) -> bool {
     let further = role.further_roles.iter().filter_map(|text| tollbook_api::read_role(text).ok());
     let mut central = further.filter(|it| it.team.is_none()).map(|it| it.role).chain([role.role]);
     central.any(|it| it.may(Permission::Approve)) && role.servers.is_none()
+}
+
+fn removed_role(user: &str) -> RemovedAccess {
+    RemovedAccess::Role(UserKey::of(user).into())
 }
 
 impl Planner<'_> {
@@ -78,11 +82,8 @@ impl Planner<'_> {
             None if end.at <= self.context.now => {
                 return self.warn(format!("`{name}` gets no role, because its date has passed"));
             }
-            None if self.state.sso_user(name).is_some_and(|user| user.removed) => {
-                let message = "this user was offboarded; remove the role from the files, or run \
-                               `tollbook user allow`";
-                return self.error(&["roles", name], message.to_owned());
-            }
+            None if self.conflicts_with_offboarding(name, "their role") => return,
+            None if self.conflicts_with_removal(removed_role(name)) => return,
             None => operations::no_token().map(|token| RoleAssignment {
                 user: name.to_owned(),
                 role: wanted.role,
@@ -112,7 +113,9 @@ impl Planner<'_> {
         let lasts = |name: &str, role: &RoleConfig| {
             let end = WantedExpiry::read(role.expires.as_deref(), self.context.now);
             let old = operations::assigned(self.state, name).ok();
-            end.is_ok_and(|end| self.context.now < end.of_role(old.as_ref()))
+            let is_left_out = old.is_none()
+                && (self.whole.is_offboarded(name) || self.stays_removed(&removed_role(name)));
+            !is_left_out && end.is_ok_and(|end| self.context.now < end.of_role(old.as_ref()))
         };
         let wanted = self.wanted.roles.iter();
         others.count()

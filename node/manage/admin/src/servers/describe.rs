@@ -25,6 +25,8 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
     let before = old.map(|old| shown(&old.upstream, old_mode));
     let after = shown(&put.upstream, mode);
     let mut item = compared("server", &put.name, before.as_ref(), &after);
+    // Nobody reaches a new server until a grant names it, but SSO rules refer to servers by name.
+    item.widens = state.sso_rule_targets().any(|(server, _)| server == put.name);
     if let Some(old) = old {
         let trust = |mode| OnChange::ALL.iter().position(|one| *one == mode);
         item.widens = old.upstream != put.upstream || trust(mode) > trust(old_mode);

@@ -17,7 +17,7 @@ use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
 use super::convert::{held, inherited_findings, shown};
 use super::operations::{PlannedServer, find, unknown};
 use super::{describe, operations, processes};
-use crate::change::submit;
+use crate::change::{effects, submit};
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
 use crate::web::problem::AdminApiError;
@@ -83,7 +83,7 @@ pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiErro
     let ((id, mut server), held_to) = target.await?;
     let remove =
         Command::ServerRemove { actor: change.actor.0.clone(), server: id, expected: held_to };
-    server.warnings = crate::change::effects::of_command(&change.context, &remove);
+    server.warnings = effects::of_command(&change.context, &remove);
     change.commit("remove server", &remove, unknown, held_to).await?;
     respond::object(StatusCode::OK, &server, None)
 }
@@ -111,6 +111,7 @@ async fn put(
     }
     let (looked_at, held_to) = replaces.unwrap_or_default();
     let revision = operations::put_by(&command).map_or(0, |put| put.expected);
+    let voided = effects::void_warning(context, &command);
     let result = if revision == looked_at {
         let verb = if replaces.is_some() { "change" } else { "add" };
         submit::commit(context, admin, format!("{verb} server {name}"), &command).await?
@@ -118,7 +119,9 @@ async fn put(
         CommandResult::Conflict { revision }
     };
     problem::put(result, &name, unknown, held_to)?;
-    tested(context, id, name, &upstream).await
+    let mut server = tested(context, id, name, &upstream).await?;
+    server.warnings.extend(voided);
+    Ok(server)
 }
 
 /// Connects to a server and asks for its tools. Failures are reported as the server's warnings.

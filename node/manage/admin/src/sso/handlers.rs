@@ -93,7 +93,9 @@ pub(crate) async fn apply(
         let all = rules.grants.iter();
         all.filter_map(|rule| GivenPolicy::of(state, Some(&rule.policy), &rule.server)).collect()
     });
-    let warnings = check_grants(&context, given, unlisted).await?;
+    let mut warnings = check_grants(&context, given, unlisted).await?;
+    let team = context.replica.team();
+    warnings.extend(context.replica.read(|state| operations::team_warning(state, team, &rules)));
     check_provider(&context, rules).await?;
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     let title = "change the SSO rules".to_owned();

@@ -10,8 +10,7 @@ use tollbook_state::State;
 use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{Command, OAuthCommand};
 
-use crate::change::checks;
-use crate::teams::operations::listed;
+use crate::change::checks::{self, listed};
 use crate::web::problem::AdminApiError;
 
 /// Validates an SSO rules document. The caller must check that its servers and policies exist.
@@ -57,7 +56,7 @@ fn put_for_team(
 /// The state machine leaves out every user who is in none of the team's groups. This explains why
 /// a rule would not do what it says.
 fn check_groups(view: &State, team: &str, rules: &Rules) -> Result<(), AdminApiError> {
-    let Some(limit) = view.groups_of_team(team) else {
+    let Some(limit) = view.groups_of_team(team).filter(|all| all.iter().all(|it| it != "*")) else {
         return Ok(());
     };
     let mut named = rules.grants.iter().flat_map(|rule| rule.groups.iter().flatten());
@@ -69,6 +68,15 @@ fn check_groups(view: &State, team: &str, rules: &Rules) -> Result<(), AdminApiE
             checks::shortened(group)
         )))
     })
+}
+
+/// Says so if a team's rules can match no user.
+pub(crate) fn team_warning(view: &State, team: Option<&str>, rules: &Rules) -> Option<String> {
+    let team = team.filter(|team| !rules.grants.is_empty() && !view.may_team_reach_users(team))?;
+    Some(format!(
+        "the rules of team `{team}` match no one, until a central administrator lists its groups \
+         under `team_groups` in the SSO rules"
+    ))
 }
 
 fn check_untagged(rules: &Rules) -> Result<(), AdminApiError> {

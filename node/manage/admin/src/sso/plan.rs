@@ -23,6 +23,7 @@ impl Planner<'_> {
         let Some((command, rules)) = self.at(&["sso"], put) else {
             return;
         };
+        self.planned.plan.warnings.extend(operations::team_warning(self.state, team, &rules));
         for (at, rule) in rules.grants.iter().enumerate() {
             let path = ["sso", "grants", &at.to_string(), "server"];
             self.server(&path, &rule.server);

@@ -1,14 +1,32 @@
 //! Says what a change of teams affects.
 
+use serde_json::json;
+
+use tollbook_api::PlanItem;
 use tollbook_control::doctor::teams::redacts_what_guardrails_check;
 use tollbook_state::State;
-use tollbook_state::command::{GuardrailScope, RELEASE_1_2, ServerId, TeamObject};
+use tollbook_state::command::{GuardrailScope, RELEASE_1_2, ServerId, TeamObject, TeamReach};
 
-use super::operations::listed;
+use crate::change::checks::listed;
+use crate::declarative::items::compared;
 use crate::servers;
 
 pub(crate) fn holder(team: Option<&str>) -> String {
     team.map_or_else(|| "central administration".to_owned(), |team| format!("team {team}"))
+}
+
+/// A change of what a team may do beyond the default.
+pub(crate) fn reach(state: &State, name: &str, new: TeamReach) -> PlanItem {
+    let old = state.team_reach(name);
+    let fields = |reach: TeamReach| {
+        let approves = reach.approves_guardrails.is_some();
+        json!({"capture": reach.capture, "approves_guardrails": approves})
+    };
+    let mut item = compared("reach of team", name, Some(&fields(old)), &fields(new));
+    let approves_more = new.approves_guardrails.is_some() && old.approves_guardrails.is_none();
+    item.only_weakens = new.capture > old.capture && !approves_more;
+    item.widens = item.only_weakens || approves_more;
+    item
 }
 
 /// One line for each object, and one for each consequence of its move that changes no row.

@@ -32,8 +32,16 @@ pub(super) async fn put(
     JsonBody(config): JsonBody<TeamConfig>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let command = context.replica.read(|state| operations::put(state, &admin.0, &name, &config))?;
-    problem::done(submit::commit(&context, &admin, format!("set team {name}"), &command).await?)?;
+    let (put, reach) = context.replica.read(|state| {
+        let reach = operations::with_settings(state.team_reach(&name), &config);
+        let put = operations::put(state, &admin.0, &name, &config)?;
+        Ok::<_, AdminApiError>((put, operations::put_reach(state, &admin.0, &name, reach)?))
+    })?;
+    let title = format!("set team {name}");
+    problem::done(match reach {
+        Some(reach) => submit::commit_all(&context, &admin, title, &[put, reach]).await?,
+        None => submit::commit(&context, &admin, title, &put).await?,
+    })?;
     respond::object(StatusCode::OK, &shown(&context, &name)?, None)
 }
 

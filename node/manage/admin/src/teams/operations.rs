@@ -1,17 +1,18 @@
 //! Operations on teams.
 
 use tollbook_api::{Team, TeamConfig, TeamMove};
-use tollbook_state::command::{Command, GuardrailScope, RELEASE_1_1, TeamCommand, TeamObject};
+use tollbook_control::inherited::{self, InheritedReach};
+use tollbook_state::command::{
+    AccessCommand, Command, GuardrailScope, RELEASE_1_1, RELEASE_2_0, ReachOrigin, TeamCapture,
+    TeamCommand, TeamObject, TeamReach,
+};
 use tollbook_state::errors::TeamFault;
 use tollbook_state::{State, is_name_of_team, is_team_name};
 
-use crate::change::checks;
+use crate::change::checks::{self, listed};
 use crate::web::problem::AdminApiError;
 use crate::web::team_choice::TEAM_NAME_RULE;
 use crate::{policies, servers};
-
-/// An error names at most this many objects of one kind.
-const NAMED_MAX: usize = 10;
 
 pub(crate) fn unknown(name: &str) -> AdminApiError {
     AdminApiError::TeamUnknown(checks::shortened(name))
@@ -50,11 +51,60 @@ pub(crate) fn put(
     Ok(TeamCommand::Put { actor: actor.to_owned(), name: name.to_owned(), description }.into())
 }
 
+/// A team's settings as files have them: without what it has only inherited.
+pub(crate) fn stated(description: &str, reach: TeamReach) -> TeamConfig {
+    let is_stated = reach.capture != TeamCapture::Cluster && !reach.is_capture_inherited;
+    TeamConfig {
+        description: description.to_owned(),
+        capture: is_stated.then_some(reach.capture),
+        approves_guardrails: (reach.approves_guardrails == Some(ReachOrigin::Stated))
+            .then_some(true),
+    }
+}
+
+/// `reach` with the fields that the settings have.
+pub(crate) fn with_settings(mut reach: TeamReach, config: &TeamConfig) -> TeamReach {
+    if let Some(capture) = config.capture {
+        reach.capture = capture;
+        reach.is_capture_inherited = false;
+    }
+    if let Some(approves) = config.approves_guardrails {
+        reach.approves_guardrails = approves.then_some(ReachOrigin::Stated);
+    }
+    reach
+}
+
+/// Builds the command that gives a team this reach; `None` if it has that.
+pub(crate) fn put_reach(
+    state: &State,
+    actor: &str,
+    name: &str,
+    reach: TeamReach,
+) -> Result<Option<Command>, AdminApiError> {
+    if reach == state.team_reach(name) {
+        return Ok(None);
+    }
+    checks::version(state, RELEASE_2_0)?;
+    let put = AccessCommand::TeamReachPut { actor: actor.to_owned(), team: name.to_owned(), reach };
+    Ok(Some(put.into()))
+}
+
 pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
     let (_, description) =
         state.teams().find(|(it, _)| *it == name).ok_or_else(|| unknown(name))?;
-    let mut team =
-        Team { name: name.to_owned(), description: description.clone(), ..Team::default() };
+    let reach = state.team_reach(name);
+    let mut team = Team {
+        name: name.to_owned(),
+        description: description.clone(),
+        groups: match state.groups_of_team(name) {
+            None if reach.has_all_users => vec!["*".to_owned()],
+            listed => listed.unwrap_or_default().to_vec(),
+        },
+        capture: reach.capture,
+        approves_guardrails: reach.approves_guardrails.is_some(),
+        warnings: inherited::of_team(name, reach).iter().map(InheritedReach::finding).collect(),
+        ..Team::default()
+    };
     for object in state.objects_of(name) {
         let list = match object {
             TeamObject::Server(_) => &mut team.servers,
@@ -72,16 +122,6 @@ pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
         }
     }
     Ok(team)
-}
-
-/// The first few names, and the number of the others.
-pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names = names.into_iter();
-    let first = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
-    match names.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
 }
 
 /// Rejects the removal of a team that anything refers to, and names all of that.

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use tollbook_api::TeamConfig;
+use tollbook_control::inherited;
 use tollbook_state::State;
-use tollbook_state::command::{TeamCommand, TeamObject};
+use tollbook_state::command::{ReachOrigin, TeamCapture, TeamCommand, TeamObject, TeamReach};
 
 use super::operations;
 use crate::declarative::plan::Planner;
 use crate::grants::export::is_in_files_of;
 
 pub(crate) fn export(state: &State) -> Option<BTreeMap<String, TeamConfig>> {
-    let teams =
-        state.teams().map(|(name, it)| (name.clone(), TeamConfig { description: it.clone() }));
+    let teams = state
+        .teams()
+        .map(|(name, it)| (name.clone(), operations::stated(it, state.team_reach(name))));
     Some(BTreeMap::from_iter(teams)).filter(|teams| !teams.is_empty())
 }
 
@@ -20,12 +22,32 @@ impl Planner<'_> {
     pub(crate) fn teams(&mut self) {
         let stored = export(self.state).unwrap_or_default();
         for (name, config) in self.wanted.teams.iter().flatten() {
-            if stored.get(name) != Some(config) {
+            if stored.get(name).is_none_or(|old| old.description != config.description) {
                 let put = operations::put(self.state, &self.context.actor, name, config);
                 if let Some(command) = self.at(&["teams", name], put) {
                     self.push(command);
                 }
             }
+            self.team_reach(name, config);
+        }
+    }
+
+    /// Files that leave a field out withdraw what was stated, and keep what was inherited.
+    fn team_reach(&mut self, name: &str, config: &TeamConfig) {
+        let old = self.state.team_reach(name);
+        let inherited = TeamReach {
+            capture: if old.is_capture_inherited { old.capture } else { TeamCapture::Cluster },
+            approves_guardrails: old.approves_guardrails.filter(|it| *it == ReachOrigin::Inherited),
+            ..old
+        };
+        let mut reach = operations::with_settings(inherited, config);
+        let put = operations::put_reach(self.state, &self.context.actor, name, reach);
+        let put = self.at(&["teams", name], put);
+        self.planned.commands.extend(put.flatten());
+        let sso = self.wanted.sso.as_ref();
+        reach.has_all_users &= sso.and_then(|it| it.get("team_groups")?.get(name)).is_none();
+        for reach in inherited::of_team(name, reach) {
+            self.warn(reach.file_warning());
         }
     }
 

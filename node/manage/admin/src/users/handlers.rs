@@ -8,10 +8,12 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{self as api, Owner, OwnerRemoved, UserChanged, UserRename};
+use tollbook_state::command::ServerId;
 use tollbook_state::command::{
     Account, AdminCommand, CHANGE_SETS, Command, Micros, SetHolder, SsoUser, User, VAULT,
     VaultCommand,
 };
+use tollbook_state::is_unknown_claim;
 use tollbook_state::{
     CommandResult, Credential, Grant, State as ClusterState, UserKey, server_tokens,
 };
@@ -187,9 +189,14 @@ fn account(state: &ClusterState, user: &SsoUser) -> api::OwnerAccount {
     let servers = state.connectors().map(|connector| connector.server);
     let theirs = servers
         .filter(|server| state.credential(Some(&user.owner), &server_tokens(server)).is_some());
+    let blocked = user.grants.iter().filter(|(_, grant)| state.is_revoked(grant));
+    let blocked = blocked.map(|(server, _)| *server);
+    let blocked = blocked.filter(|id| *id == ServerId::ALL || state.server(id).is_some());
+    let server_name = |id| state.server(&id).map_or("all servers", |it| &it.name).to_owned();
     api::OwnerAccount {
         subject: user.subject.as_ref().map(|subject| subject.id.clone()),
-        groups: user.groups.clone(),
+        groups: if is_unknown_claim(&user.groups) { Vec::new() } else { user.groups.clone() },
+        blocked: blocked.map(server_name).collect(),
         removed: user.removed,
         connected: theirs.filter_map(|id| Some(state.server(&id)?.name.clone())).collect(),
     }

@@ -23,7 +23,7 @@ use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::State as ClusterState;
 use tollbook_state::command::{Permission, RoleAssignment, Ticket, TicketHolder, TokenHash};
 
-use super::problem::AdminApiError;
+use super::problem::{AccessRefusal, AdminApiError};
 use super::respond;
 use super::team_choice;
 use super::team_choice::TeamUse;
@@ -284,10 +284,22 @@ fn holder(
     let staff =
         context.replica.read(|state| state.roles_with_token(token).find(is_theirs).cloned());
     let staff = staff.ok_or(AdminApiError::RoleOver)?;
-    if context.replica.read(|state| state.is_suspended(&user)) {
-        return Err(AdminApiError::UserSuspended);
-    }
+    check_not_shut_out(context, &user)?;
     (now < staff.expires).then_some(staff).ok_or(AdminApiError::TokenExpired)
+}
+
+/// Rejects a user whom the identity provider has deactivated, or an administrator has locked.
+pub(crate) fn check_not_shut_out(context: &AdminContext, user: &str) -> Result<(), AccessRefusal> {
+    let now = respond::now(context);
+    context.replica.whole().read(|state| {
+        if state.is_suspended(user) {
+            Err(AccessRefusal::Suspended)
+        } else if state.is_user_locked(user, now) {
+            Err(AccessRefusal::Locked)
+        } else {
+            Ok(())
+        }
+    })
 }
 
 /// Checks that a node's `admin.token` has not been rotated, or that a user still has a role.

@@ -1,5 +1,6 @@
 //! Admin API errors, and the conversion of command results into them.
 
+mod access;
 mod closed_request;
 mod exposure;
 mod policies;
@@ -30,6 +31,7 @@ use tollbook_upstream::secret::SecretError;
 use tollbook_upstream::stdio::StdioFailure;
 use tollbook_upstream::vault::VaultError;
 
+pub(crate) use self::access::AccessRefusal;
 pub(crate) use self::closed_request::ClosedRequest;
 pub(crate) use self::exposure::SecretExposure;
 pub(crate) use self::policies::UnmatchedRule;
@@ -438,8 +440,8 @@ pub(crate) enum AdminApiError {
     LoginOver,
     #[error("the identity provider no longer confirms your account; sign in again")]
     AccountClosed,
-    #[error("this user is suspended, because the identity provider has deactivated the account")]
-    UserSuspended,
+    #[error(transparent)]
+    Access(#[from] AccessRefusal),
     #[error("the SCIM setting was not changed: {0}")]
     Scim(&'static str),
     #[error("no SSO rule gives your groups a role; ask an administrator")]

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::redacts_before_check;
+use tollbook_state::command::TeamCapture;
 use tollbook_state::{Policy, State};
 
 /// A note names at most this many objects.
@@ -11,21 +12,25 @@ const NAMED_MAX: usize = 10;
 
 #[must_use]
 pub fn notes(state: &State) -> Vec<String> {
-    let teams = state.teams().map(|(team, _)| &**team).filter(|_| state.sign_in_rules().is_some());
-    let unlimited = listed(teams.filter(|team| state.groups_of_team(team).is_none()));
+    let (_, sso_rules) = state.sso_rule_parts().unwrap_or_default();
+    let teams = sso_rules.keys().map(String::as_str);
+    let without_groups = listed(teams.filter(|team| !state.may_team_reach_users(team)));
     let of_teams = Vec::from_iter(
         state.policies().filter(|policy| state.team_of_policy(&policy.name).is_some()),
     );
     let guardrails = Vec::from_iter(state.policies().filter(|it| state.is_guardrail(&it.name)));
     let checking = checking_guardrails(state);
     let redacting = of_teams.iter().filter(|policy| redacts_for(policy, &checking));
-    let has_own_audit = of_teams.iter().any(|policy| audit_settings(policy).is_some());
+    let has_own_audit = of_teams.iter().any(|policy| {
+        state.allowed_capture(&policy.name) > TeamCapture::Cluster
+            && audit_settings(policy).is_some()
+    });
     let unprovable = guardrails.iter().filter(|it| has_own_audit && !requires_capture(it));
     let notes = [
-        unlimited.map(|teams| {
+        without_groups.map(|teams| {
             format!(
-                "teams can give access to any user: {teams}; to limit a team to some groups, add \
-                 it to `team_groups` in the central SSO rules"
+                "the SSO rules of these teams match no one: {teams}; list their groups under \
+                 `team_groups` in the central SSO rules"
             )
         }),
         listed(redacting.map(|policy| &*policy.name)).map(|policies| {
@@ -82,7 +87,7 @@ fn requires_capture(policy: &Policy) -> bool {
 }
 
 /// `None` without names.
-fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+pub(super) fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
     let first = Vec::from_iter(names.by_ref().take(NAMED_MAX).map(|name| format!("`{name}`")));
     let more = Some(names.count()).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
     (!first.is_empty()).then(|| first.join(", ") + &more.unwrap_or_default())

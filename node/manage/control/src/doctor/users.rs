@@ -1,8 +1,12 @@
-//! Reports stored user names that differ only in letter case.
+//! Reports user names that differ only in letter case, offboarded users with access, and grants
+//! that need a user.
 
+use tollbook_state::command::RELEASE_2_0;
 use tollbook_state::{NameCollision, State};
 
 use tollbook_api::Diagnosis;
+
+use super::teams::listed;
 
 pub(super) fn check(state: &State) -> Vec<Diagnosis> {
     let warn = |NameCollision { users, credential }: NameCollision<'_>| {
@@ -20,5 +24,36 @@ pub(super) fn check(state: &State) -> Vec<Diagnosis> {
         };
         Diagnosis::warning("users", message)
     };
-    state.name_collisions().into_iter().map(warn).collect()
+    let collisions = state.name_collisions().into_iter().map(warn);
+    collisions.chain(offboarded_with_access(state)).chain(grants_needing_user(state)).collect()
+}
+
+/// An earlier release let an administrator give such users a grant or a role.
+fn offboarded_with_access(state: &State) -> Option<Diagnosis> {
+    let has_access = |name: &&str| {
+        state.role_assignment_of(name).is_some()
+            || state.grants_of_owner(name).any(|grant| grant.revoked_at.is_none())
+    };
+    let offboarded = state.sso_users().filter(|user| user.removed).map(|user| &*user.owner);
+    let users = listed(offboarded.filter(has_access))?;
+    let message = format!(
+        "offboarded users have a grant or a role: {users}; run `tollbook user remove` again, or \
+         `tollbook user allow`"
+    );
+    Some(Diagnosis::warning("users", message))
+}
+
+/// Two changes that are each accepted can lead here if they cross.
+fn grants_needing_user(state: &State) -> Option<Diagnosis> {
+    if state.version() < RELEASE_2_0 {
+        return None;
+    }
+    let alone = state.grants_needing_user(state.grants_after(""));
+    let grants = listed(alone.iter().map(|(grant, _)| &*grant.label))?;
+    let message = format!(
+        "grants use data labels without a user, so what their agents read elsewhere does not \
+         count: {grants}; replace them with grants for a user, or run `tollbook grant set NAME \
+         --isolated`"
+    );
+    Some(Diagnosis::warning("users", message))
 }

@@ -2,7 +2,7 @@
 
 use tollbook_base::times::after;
 use tollbook_state::command::{AssertedGroups, ServerId, Subject};
-use tollbook_state::{Micros, State};
+use tollbook_state::{Micros, State, is_unknown_claim};
 
 use super::broker::TokenBroker;
 use super::claims::UserClaims;
@@ -56,7 +56,8 @@ impl TokenBroker {
         self.account(owner).await.ok()?.ok()?;
         self.store.replica.read(|state| {
             let user = state.sso_user(owner)?;
-            (asked <= after(user.confirmed, self.sso.account_check)).then(|| user.groups.clone())
+            let is_fresh = asked <= after(user.confirmed, self.sso.account_check);
+            (is_fresh && !is_unknown_claim(&user.groups)).then(|| user.groups.clone())
         })
     }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use tollbook_base::clock::Moment;
 use tollbook_state::command::Subject;
-use tollbook_state::limits;
+use tollbook_state::{UNKNOWN_GROUPS, limits};
 
 use super::claims::UserClaims;
 use super::id_token::{self, Claims, GOOGLE};
@@ -66,6 +66,11 @@ pub(super) enum RefreshedGroups {
     Missing,
     /// There is neither an ID token nor a userinfo endpoint.
     NoSource,
+}
+
+/// What is stored in place of a claim that the provider has not sent.
+pub(crate) fn unknown_groups() -> Vec<String> {
+    vec![UNKNOWN_GROUPS.to_owned()]
 }
 
 impl Provider {
@@ -200,7 +205,7 @@ impl Provider {
             tracing::warn!(
                 owner,
                 claim,
-                "the provider sent no groups claim; the user is taken to be in no group"
+                "the provider sent no groups claim, so the user's groups are unknown"
             );
         }
         tokens.groups_source = Some(GroupsSource {
@@ -211,7 +216,7 @@ impl Provider {
         Ok(IdentifiedUser {
             owner: owner.to_owned(),
             subject: Subject { issuer: given.issuer.clone(), id },
-            groups: groups.unwrap_or_default(),
+            groups: groups.unwrap_or_else(unknown_groups),
             auth_time,
             issued_at,
         })
@@ -271,6 +276,12 @@ impl Provider {
     /// The claim that lists a user's groups; empty if the rules name none.
     pub(super) fn groups_claim(&self) -> &str {
         self.rules.provider.groups.as_deref().unwrap_or_default()
+    }
+
+    /// The groups of a user for whom no source has the claim.
+    pub(super) fn groups_without_claim(&self) -> Vec<String> {
+        let is_empty = self.rules.provider.missing_groups == Some(MissingGroups::Empty);
+        if is_empty { Vec::new() } else { unknown_groups() }
     }
 
     /// Whether the userinfo endpoint must be asked for the groups.

@@ -16,7 +16,7 @@ use tollbook_oauth::client::check_parameters;
 use tollbook_oauth::discovery::lists;
 use tollbook_oauth::fetch::is_network;
 use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
-use tollbook_state::command::{FurtherRole, RELEASE_1_1, RELEASE_1_2};
+use tollbook_state::command::{FurtherRole, RELEASE_1_1, RELEASE_1_2, RELEASE_2_0};
 use tollbook_state::limits;
 use tollbook_upstream::secret::Reference;
 
@@ -30,7 +30,7 @@ pub struct Rules {
     pub provider: ProviderSettings,
     /// For each server, the first matching rule decides.
     pub grants: Vec<GrantRule>,
-    /// For each team that has a limit: the groups to whose members it may give access.
+    /// For each team: the groups to whose members it may give access. `*` stands for every user.
     pub team_groups: Option<BTreeMap<String, Vec<String>>>,
     /// The first rule that matches a user gives them their admin role.
     #[serde(default)]
@@ -255,7 +255,9 @@ impl Rules {
 
     /// The lowest cluster version at which every node can read this document.
     pub fn cluster_version(&self) -> u16 {
-        if self.team_groups.is_some() {
+        if self.team_groups.iter().flat_map(BTreeMap::values).flatten().any(|it| it == "*") {
+            RELEASE_2_0
+        } else if self.team_groups.is_some() {
             RELEASE_1_2
         } else if self.roles.iter().any(RoleRule::adds_up)
             || self.grants.iter().any(|rule| rule.request.is_some())

@@ -137,7 +137,9 @@ impl AuthorizationServer {
         let has_offer = provider.rules.offers_access(self.broker.is_user(owner), &user.groups);
         let (has_it, lacks) = self.broker.store.replica.read(|state| match own {
             BuiltinClient::Access => {
-                (has_offer || state.grants_of_owner(owner).next().is_some(), "no grant yet")
+                let has_server = !state.standing_access(owner, &user.groups).is_empty();
+                let has_grant = state.grants_of_owner(owner).next().is_some();
+                (has_offer || has_server || has_grant, "no access to any server")
             }
             BuiltinClient::Console => (
                 has_rule || state.role_assignment_of(owner).is_some(),

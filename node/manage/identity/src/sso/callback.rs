@@ -8,10 +8,10 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_base::times::after;
 use tollbook_control::names::{is_reserved_actor, is_user_name};
-use tollbook_state::SHARED;
 use tollbook_state::command::{
     AuthorizationCode, OAuthCommand, ServerId, SignInId, SsoUserPut, Subject,
 };
+use tollbook_state::{SHARED, is_unknown_claim};
 
 use super::flow::{Flow, FlowStep, STEP_WITHIN, lost};
 use super::rejected::Rejected;
@@ -25,6 +25,10 @@ use tollbook_oauth::random::random_text;
 
 /// The lifetime of an authorization code.
 const CODE_WITHIN: Duration = Duration::from_secs(60);
+const MISSING_CLAIM: &str = "the identity provider did not send your groups, and your access \
+                             depends on them; an administrator must have it send the claim in \
+                             `provider.groups`, or set `provider.missing_groups` to `empty` if it \
+                             omits empty lists";
 
 impl AuthorizationServer {
     pub(super) async fn signed_in(
@@ -119,9 +123,22 @@ impl AuthorizationServer {
                 live.any(|grant| grant.server == flow.server)
             })
         };
-        let allowed = self.broker.allowed(flow.server, (owner, &sso_user.groups));
-        if !allowed.is_empty() || (flow.client.is_none() && has_grant()) {
+        if flow.client.is_none() && has_grant() {
             return Ok(());
+        }
+        let allowed = self.broker.allowed(flow.server, (owner, &sso_user.groups));
+        let mut in_doubt = replica.read(|it| it.servers_needing_groups(owner, &sso_user.groups));
+        in_doubt.retain(|server| [ServerId::ALL, *server].contains(&flow.server));
+        let lacks_claim = is_unknown_claim(&sso_user.groups);
+        if lacks_claim && !in_doubt.is_empty() {
+            return Err(Rejected::denied(MISSING_CLAIM));
+        } else if !allowed.is_empty() {
+            return Ok(());
+        } else if !in_doubt.is_empty() {
+            return Err(Rejected::denied(
+                "your token names a group that SCIM has not put you in yet, and your access \
+                 depends on it; try again after the next synchronization, or ask an administrator",
+            ));
         }
         tracing::info!(owner, server = name, "a user signed in, but no SSO rule gives them access");
         let server = if flow.server == ServerId::ALL {
@@ -135,6 +152,9 @@ impl AuthorizationServer {
         });
         let advice = match can_request {
             true => format!("request it at {}", self.broker.url("/me/")),
+            false if lacks_claim => {
+                "the identity provider did not send your groups, so ask an administrator".to_owned()
+            }
             false => "ask an administrator".to_owned(),
         };
         Err(Rejected::denied(&format!("no rule gives you access to {server}; {advice}")))

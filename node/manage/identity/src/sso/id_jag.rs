@@ -230,7 +230,7 @@ impl AuthorizationServer {
             None if account.known_name.is_some() => broker.fresh_groups(&owner).await,
             None => None,
         };
-        let is_provisioned = replica.read(|state| state.provisioned_groups(&owner).is_some());
+        let is_provisioned = replica.read(|state| state.has_only_scim_groups(&owner));
         if groups.is_none() && !is_provisioned && broker.depends_on_groups(provider, server, &owner)
         {
             return Err(rejected(

@@ -209,6 +209,7 @@ fn rows(request: &AskedCall) -> Vec<(&'static str, String)> {
     let named = request.approved_by.iter().map(|list| {
         let groups = list.groups.iter().map(|group| format!("group {group}"));
         let names = Vec::from_iter(groups.chain(list.users.iter().cloned())).join(", ");
+        let names = if names.is_empty() { "the central approvers" } else { &names };
         ("needs", spelled_out(&format!("{} of {names}; has {}", list.needed, list.votes.len())))
     });
     let rules = request.rules.iter().map(|rule| ("rule", spelled_out(rule))).chain(named);
@@ -260,6 +261,8 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
     rows.extend(
         full.seen.iter().map(|(label, bytes)| ("has seen", format!("{bytes} bytes of {label}"))),
     );
+    rows.extend(full.request.void_reason.iter().map(|why| ("void because", spelled_out(why))));
+    rows.extend(full.voids.iter().map(|requests| ("would void", spelled_out(requests))));
     rows.extend(full.outdated_by.iter().map(|object| ("changed meanwhile", spelled_out(object))));
     rows.extend(full.differences.iter().map(|one| {
         (

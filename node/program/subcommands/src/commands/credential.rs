@@ -204,6 +204,7 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
         ))?,
         Output::Json | Output::Jsonl => out::json(&kept)?,
     }
+    kept.warnings.iter().for_each(|text| warn(text));
     tell_late(&kept.not_yet);
     Ok(())
 }

@@ -16,6 +16,7 @@ pub(super) use self::export::{ExportConfigArgs, export, schema};
 use tollbook_api::{
     ConfigurationApplied, ConfigurationPlan, IssuedGrant, IssuedSecrets, PlanAction, PlanRequest,
 };
+use tollbook_base::text::escape_line;
 
 use self::files::ConfigFiles;
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -38,7 +39,8 @@ pub(super) struct PlanArgs {
 /// Make the cluster match configuration files, in one atomic change
 ///
 /// Prints the plan on stderr, and the name and token of each new grant on stdout. Tokens are shown
-/// only once. Exits with 75 if the plan needs two-person approval.
+/// only once. Exits with 75 if the plan needs two-person approval, and with 6 if it leaves out
+/// access that a command has taken away.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
     tollbook apply config > new-tokens.txt\n  \
@@ -68,6 +70,9 @@ struct ConfigSourceArgs {
     /// Allow --prune although the files have no objects, which removes everything
     #[arg(long, requires = "prune")]
     allow_empty: bool,
+    /// Create this again although a command has removed it: `grant/NAME` or `role/USER`; repeatable
+    #[arg(long, value_name = "OBJECT")]
+    recreate: Vec<String>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -81,8 +86,13 @@ impl ConfigSourceArgs {
         rest: PlanRequest,
     ) -> Result<(T, Vec<String>), Failure> {
         let (files, configuration) = ConfigFiles::read(&self.path)?;
-        let request =
-            PlanRequest { configuration, prune: self.prune, allow_empty: self.allow_empty, ..rest };
+        let request = PlanRequest {
+            configuration,
+            prune: self.prune,
+            allow_empty: self.allow_empty,
+            recreate: self.recreate,
+            ..rest
+        };
         let client =
             self.node.client()?.for_configuration().or_team(request.configuration.team.clone());
         match client.send(Method::POST, &["configuration", route], &request) {
@@ -108,7 +118,8 @@ pub(super) fn plan(asked: PlanArgs, output: Output) -> Result<Exit, Failure> {
         asked.wanted.send("plan", PlanRequest::default())?;
     plan.warnings.extend(warnings);
     plan.warnings.iter().for_each(|warning| warn(warning));
-    let exit = if plan.changes.is_empty() { Exit::Done } else { Exit::Negative };
+    let is_same = plan.changes.is_empty() && plan.conflicts.is_empty();
+    let exit = if is_same { Exit::Done } else { Exit::Negative };
     let printed = match output {
         Output::Table => out::text(&plan_text(&plan)),
         Output::Json | Output::Jsonl => out::json(&plan),
@@ -142,9 +153,16 @@ pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
         return out::verdict(Exit::Temporary, printed);
     }
     if !applied.plan.changes.is_empty() {
-        note("applied");
+        note(if applied.plan.conflicts.is_empty() {
+            "applied"
+        } else {
+            "applied all but the conflicts"
+        });
     }
-    out::verdict(Exit::Done, printed)
+    out::verdict(
+        if applied.plan.conflicts.is_empty() { Exit::Done } else { Exit::NotFound },
+        printed,
+    )
 }
 
 /// Prints the tokens of a change that may have been applied, as its command does on success.
@@ -167,8 +185,11 @@ fn grant_line(grant: &IssuedGrant) -> String {
 fn plan_text(plan: &ConfigurationPlan) -> String {
     let mut lines: Vec<String> = plan.changes.iter().flat_map(|one| one.lines()).collect();
     let count = |action| plan.changes.iter().filter(|one| one.action == action).count();
-    if plan.changes.is_empty() {
+    lines.extend(plan.conflicts.iter().map(|one| format!("! conflict: {}", escape_line(one))));
+    if plan.changes.is_empty() && plan.conflicts.is_empty() {
         lines.push("no changes: the cluster matches the files".to_owned());
+    } else if plan.changes.is_empty() {
+        lines.push("no changes apart from the conflicts".to_owned());
     } else {
         lines.push(format!(
             "\nplan {}: {} to add, {} to change, {} to remove; widening access: {}",
@@ -176,7 +197,7 @@ fn plan_text(plan: &ConfigurationPlan) -> String {
             count(PlanAction::Add),
             count(PlanAction::Change),
             count(PlanAction::Remove),
-            plan.changes.iter().filter(|one| one.widens).count(),
+            plan.changes.iter().filter(|one| one.widens && !one.only_weakens).count(),
         ));
     }
     if !plan.unmanaged.is_empty() {

@@ -37,14 +37,18 @@ pub(super) enum GrantCommand {
     #[command(after_help = "Example:\n  tollbook grant show ci-bot")]
     #[command(alias = "get")]
     Show(GrantNameArgs),
-    /// Give a grant another policy, without changing its token
+    /// Give a grant another policy or isolate it, without changing its token
     #[command(after_help = "Example:\n  tollbook grant set ci-bot --policy read-write")]
     Set {
         #[command(flatten)]
         grant: GrantNameArgs,
         /// Policy name
-        #[arg(long, value_name = "POLICY")]
-        policy: String,
+        #[arg(long, value_name = "POLICY", required_unless_present = "isolated")]
+        policy: Option<String>,
+        /// Let it use data labels without a user, because its agent has no other grant;
+        /// `--isolated=false` withdraws that
+        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        isolated: Option<bool>,
         /// Server whose policy changes, if the grant has several
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
@@ -127,6 +131,9 @@ pub(super) struct GrantCreateArgs {
     /// User who owns the grant
     #[arg(long = "user", alias = "owner", value_name = "USER")]
     owner: Option<String>,
+    /// Let it use data labels without a user, because its agent has no other grant
+    #[arg(long, conflicts_with = "owner")]
+    isolated: bool,
     /// Lifetime, such as `12h`, or expiry date, such as `2027-01-31`
     #[arg(long, value_name = "TIME", default_value = "90d")]
     expires: String,
@@ -212,8 +219,8 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             let grant: api::Grant = node.client()?.get(&["grants", &name])?;
             show(&grant, output)?;
         }
-        GrantCommand::Set { grant, policy, server, unlisted } => {
-            show(&set(grant, server, policy, unlisted)?, output)?;
+        GrantCommand::Set { grant, policy, isolated, server, unlisted } => {
+            show(&set(grant, server, &GrantChange { policy, isolated }, unlisted)?, output)?;
         }
         GrantCommand::AddServer { grant, server, policy, prefix, unlisted } => {
             let (path, new) =
@@ -282,13 +289,15 @@ fn bind(grant: GrantNameArgs, binding: BindingArgs, output: Output) -> Result<()
 fn set(
     grant: GrantNameArgs,
     server: Option<String>,
-    policy: String,
+    change: &GrantChange,
     unlisted: bool,
 ) -> Result<api::Grant, Failure> {
     let (client, path) = (grant.node.client()?.with_unlisted(unlisted), ["grants", &grant.name]);
-    let (whole, change): (api::Grant, _) = (client.get(&path)?, GrantChange { policy });
+    let whole: api::Grant = client.get(&path)?;
+    if change.policy.is_none() || (server.is_none() && whole.servers.is_empty()) {
+        return Ok(client.send(Method::PATCH, &path, change)?);
+    }
     let part = match (&server, whole.servers.as_slice()) {
-        (None, []) => return Ok(client.send(Method::PATCH, &path, &change)?),
         (None, [only]) => Some(only),
         (_, all) => all.iter().find(|one| Some(&one.server) == server.as_ref()),
     };
@@ -299,7 +308,7 @@ fn set(
     })?;
     // Use the name as typed, because it appears in the title of an approval request.
     let name = if part.grant_id == whole.id { &grant.name } else { &part.grant_id };
-    let _part: api::Grant = client.send(Method::PATCH, &["grants", name], &change)?;
+    let _part: api::Grant = client.send(Method::PATCH, &["grants", name], change)?;
     Ok(client.get(&path)?)
 }
 
@@ -333,6 +342,7 @@ fn create(create: GrantCreateArgs, output: Output) -> Result<(), Failure> {
         policy: first.and_then(|first| first.policy.clone()),
         more_servers: servers.iter().skip(1).cloned().collect(),
         owner: create.owner,
+        isolated: create.isolated,
         collect: create.collect,
         issuer: create.issuer,
         binding: Some(create.binding.into()).filter(|it| *it != GrantBinding::default()),
@@ -466,6 +476,7 @@ fn show(grant: &api::Grant, output: Output) -> Result<(), Failure> {
         rows.extend((!networks.is_empty()).then(|| ("networks", networks.join(", "))));
     }
     rows.extend(grant.issuer.clone().map(|name| ("issuer", name)));
+    rows.extend(grant.isolated.then(|| ("isolated", "yes".to_owned())));
     rows.extend(grant.requested_until.clone().map(|end| ("requested access until", end)));
     out::object(output, grant, &rows)?;
     if output != Output::Table || grant.client_entry().1 != grant.address {

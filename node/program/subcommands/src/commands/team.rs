@@ -3,13 +3,13 @@
 use clap::{ArgGroup, Args, Subcommand};
 use http::Method;
 
-use tollbook_api::{Team, TeamConfig, TeamMove, TeamMoved};
+use tollbook_api::{Team, TeamCapture, TeamConfig, TeamMove, TeamMoved};
 
-use super::{Exit, Failure, NodeArgs, Output, note, out};
+use super::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TeamSubcommand {
-    /// Create a team, or change its description
+    /// Create a team, or change its description and what it may do
     #[command(after_help = "Example:\n  tollbook team add payments --description 'Refunds'")]
     Add {
         /// Up to 24 lower-case letters, digits and `-`
@@ -17,6 +17,13 @@ pub(super) enum TeamSubcommand {
         /// What the team is for
         #[arg(long, value_name = "TEXT")]
         description: Option<String>,
+        /// How much less than the cluster's setting its policies may capture: no less, only with
+        /// `omit`, or any amount [default: cluster]
+        #[arg(long, value_parser = one_of(TeamCapture::ALL, TeamCapture::name))]
+        capture: Option<TeamCapture>,
+        /// Whether its approvers decide what central guardrails ask [default: false]
+        #[arg(long, value_name = "BOOL")]
+        approves_guardrails: Option<bool>,
         #[command(flatten)]
         node: NodeArgs,
     },
@@ -71,13 +78,23 @@ const HEADS: [&str; 6] = ["team", "description", "servers", "policies", "credent
 
 pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        TeamSubcommand::Add { name, description, node } => {
+        TeamSubcommand::Add { name, description, capture, approves_guardrails, node } => {
             let client = node.client()?;
             let all: Vec<Team> = client.get(&["teams"])?;
             let present = all.into_iter().find(|team| team.name == name).map(|it| it.description);
-            let config = TeamConfig { description: description.or(present).unwrap_or_default() };
+            let description = description.or(present).unwrap_or_default();
+            let config = TeamConfig { description, capture, approves_guardrails };
             let team: Team = client.send(Method::PUT, &["teams", &name], &config)?;
-            out::object(output, &team, &[("team", team.name.clone())])?;
+            out::object(
+                output,
+                &team,
+                &[
+                    ("team", team.name.clone()),
+                    ("capture", team.capture.name().to_owned()),
+                    ("approves guardrails", team.approves_guardrails.to_string()),
+                ],
+            )?;
+            team.warnings.iter().for_each(|text| super::warn(text));
             if team.members.is_empty() {
                 note(&format!("next: tollbook role add USER --role administrator@{name}"));
             }

@@ -11,6 +11,7 @@ use super::{DenialDetails, EvaluatedElement, GrantAndPolicy};
 use crate::apply_helpers::within;
 use crate::calls::quota::PendingCharges;
 use crate::command::ValueHash;
+use crate::command::split_row;
 use crate::command::{
     AdmissionControls, CallId, Cause, Decision, DeferredRule, Element, ExactCall, GrantId,
     IntentParts, KNOWN_VALUES, Label, Micros, NamedApprovers, NotCaptured, RELEASE_1_1,
@@ -51,7 +52,8 @@ impl MatchingRules<'_> {
         self.rules.iter().all(|rule| !rule.indeterminate && request.rules.contains(&rule.rule))
     }
 
-    fn named_for(&self, call: CallId) -> Vec<NamedVotes> {
+    /// With `needs_centre`, a guardrail's rule that names nobody names the central approvers.
+    fn named_for(&self, call: CallId, needs_centre: bool) -> Vec<NamedVotes> {
         let mut all: Vec<NamedVotes> = Vec::new();
         for (of, row, list) in self.named {
             let matches = *of == call && self.rules.iter().any(|rule| rule.rule == *row);
@@ -59,6 +61,13 @@ impl MatchingRules<'_> {
                 all.push(NamedVotes { list: (**list).clone(), votes: Vec::new() });
             }
         }
+        let is_open = |rule: &&&DeferredRule| {
+            let has_list = self.named.iter().any(|(of, row, _)| *of == call && *row == rule.rule);
+            needs_centre && split_row(rule.rule).0 > 0 && !has_list
+        };
+        let count = self.rules.iter().filter(is_open).filter_map(|rule| Some(rule.ask?.1)).max();
+        let central = count.map(NamedApprovers::central);
+        all.extend(central.map(|list| NamedVotes { list, votes: Vec::new() }));
         all
     }
 }
@@ -328,7 +337,8 @@ impl State {
             parts: Vec::new(),
             terms: self.new_terms(grant),
             options: asking.options,
-            named: asking.named_for(element.call),
+            named: asking
+                .named_for(element.call, self.are_guardrail_approvals_central(grant.server)),
             barred: asking.barred.clone(),
             digest_without_input: None,
         }

@@ -59,6 +59,7 @@ pub(super) fn filling(world: &mut World, bound: Bound, n: u8) -> Vec<Command> {
         Bound::Groups | Bound::SsoUsers | Bound::TokenRows | Bound::TokenRowsBytes => {
             sso_user(n, name)
         }
+        Bound::Removals => return vec![new_grant(n), parts::revoke(GrantId([b'a' + n; 12]))],
         Bound::Handles => Command::HandlesPut { grant: GRANT, handles: vec![handle] },
         Bound::HookFacts => hooks::await_call(hooks::key(HookFactKind::Call, n.into())),
         Bound::Issuers => issuer(name),

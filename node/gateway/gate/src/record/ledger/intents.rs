@@ -2,6 +2,7 @@
 
 use smol_str::{SmolStr, ToSmolStr as _};
 
+use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
 use tollbook_state::command::{
     CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, RELEASE_1_1,
     RELEASE_2_0, SENDERS, SenderEvidence,
@@ -41,7 +42,9 @@ pub(super) fn command(
             fields.extend(ruled.option_fields(call.id()));
         }
         if evidence.counts_if_denied && version >= LOCKS {
-            fields.push(IntentField::DeniedBudget(call.id(), decided.denied_bytes_per_day));
+            let least = if evidence.keeps_default_budget { DENIED_BYTES_PER_DAY } else { 0 };
+            let budget = decided.denied_bytes_per_day.max(least);
+            fields.push(IntentField::DeniedBudget(call.id(), budget));
         }
         if evidence.is_large && version >= RELEASE_2_0 {
             fields.push(IntentField::LargeBudget(call.id(), decided.large_bytes_per_day));

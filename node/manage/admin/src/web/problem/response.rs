@@ -13,7 +13,7 @@ use tollbook_raft::{ChangeError, CommitError};
 use tollbook_state::ApprovalFailure;
 use tollbook_upstream::with_causes;
 
-use super::AdminApiError;
+use super::{AccessRefusal, AdminApiError};
 
 impl AdminApiError {
     #[expect(clippy::too_many_lines, reason = "the one table of codes")]
@@ -157,6 +157,8 @@ impl AdminApiError {
                 | ApprovalFailure::NotNamed
                 | ApprovalFailure::Marked
                 | ApprovalFailure::NotCentral
+                | ApprovalFailure::CentralRule
+                | ApprovalFailure::OwnLock
                 | ApprovalFailure::Locked
                 | ApprovalFailure::Suspended
                 | ApprovalFailure::Twice
@@ -185,7 +187,14 @@ impl AdminApiError {
             Self::RoleFromSso { .. } => ("TB-ADMIN-ROLE-TAKEN", S::CONFLICT),
             Self::TokenOfOther { .. } => ("TB-ADMIN-SECOND-PERSON", S::CONFLICT),
             Self::LoginOver | Self::AccountClosed => ("TB-ADMIN-SESSION", S::UNAUTHORIZED),
-            Self::UserSuspended => ("TB-ADMIN-SUSPENDED", S::FORBIDDEN),
+            Self::Access(AccessRefusal::Suspended | AccessRefusal::Locked) => {
+                ("TB-ADMIN-SUSPENDED", S::FORBIDDEN)
+            }
+            Self::Access(AccessRefusal::Offboarded(_)) => ("TB-ADMIN-OFFBOARDED", S::CONFLICT),
+            Self::Access(AccessRefusal::NeedsUser { .. } | AccessRefusal::IsolatedWithUser) => {
+                ("TB-ADMIN-NEEDS-USER", S::BAD_REQUEST)
+            }
+            Self::Access(AccessRefusal::TeamCapture { .. }) => ("TB-ADMIN-TEAM", S::FORBIDDEN),
             Self::Scim(_) => ("TB-ADMIN-SCIM", S::BAD_REQUEST),
             Self::NoSsoRole => ("TB-ADMIN-ROLE", S::FORBIDDEN),
             Self::UserNameTaken { .. } => ("TB-ADMIN-OWNER-TAKEN", S::CONFLICT),

@@ -66,7 +66,9 @@ pub(super) fn grant(grant: &Grant, now: Micros) -> Command {
     match grant.issuer() {
         Some(issuer) => {
             let put = GrantPut { token: TokenHash::NONE_FOR_ISSUER, ..put };
-            Command::GrantPutWith(Box::new(put), vec![GrantOption::Issuer(issuer.to_owned())])
+            let mut options = vec![GrantOption::Issuer(issuer.to_owned())];
+            options.extend(grant.isolation().map(GrantOption::Isolated));
+            Command::GrantPutWith(Box::new(put), options)
         }
         None => Command::GrantPutWith(Box::new(put), grant.options.clone()),
     }

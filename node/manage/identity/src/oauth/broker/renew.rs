@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use tollbook_base::clock::Moment;
 use tollbook_base::times::after;
 use tollbook_raft::CommitError;
-use tollbook_state::CommandResult;
 use tollbook_state::command::{CredentialVersion, OAuthCommand, SsoUser};
+use tollbook_state::{CommandResult, is_unknown_claim};
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::provider::{Provider, RefreshedGroups};
@@ -217,8 +217,10 @@ impl Renewal {
                 return Ok(Some(now));
             }
             Ok(_) if !tokens.has_groups_of(claim) => return Err(missing()),
-            Ok(RefreshedGroups::Missing) if is_renewed || groups.is_empty() => {
-                return Ok(Some(Vec::new()));
+            Ok(RefreshedGroups::Missing)
+                if is_renewed || groups.is_empty() || is_unknown_claim(&groups) =>
+            {
+                return Ok(Some(provider.groups_without_claim()));
             }
             // Either the user has left their last group, or only the initial ID token has the
             // claim.

@@ -168,7 +168,10 @@ impl DevSetup {
             }
             client.delete::<Grant>(&path)?;
         }
-        let new = json!({"name": name, "server": name, "policy": name, "expires": "1d"});
+        // One user for all servers of this directory, so that data labels carry between them.
+        let new = json!({
+            "name": name, "server": name, "policy": name, "owner": "developer", "expires": "1d",
+        });
         Ok(client.send::<GrantMade>(Method::POST, &["grants"], &new)?.token)
     }
 

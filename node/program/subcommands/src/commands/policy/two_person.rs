@@ -9,8 +9,8 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, one_of, out};
 
 #[derive(Args, Debug)]
 pub(in crate::commands) struct SetTwoPerson {
-    /// New setting; `always` covers all policy changes, `loosens` all but those that only make a
-    /// policy stricter, and `everything` every change that can give access or destroy evidence
+    /// New setting: `never`, or `everything` for every change that can give access or destroy
+    /// evidence; the former `loosens` and `always` mean `everything`
     #[arg(value_parser = one_of(TwoPersonMode::ALL, TwoPersonMode::name))]
     setting: Option<TwoPersonMode>,
     /// Change the setting without approval, using a node's `admin.token`; this is recorded and
@@ -26,6 +26,9 @@ pub(in crate::commands) fn run(
     output: Output,
 ) -> Result<Exit, Failure> {
     let (client, path) = (node.client()?, ["second-person"]);
+    if let Some(former) = setting.filter(|it| *it != it.current()) {
+        note(&format!("`{}` now means `everything`", former.name()));
+    }
     let now: TwoPersonSetting = match setting {
         Some(setting) => client.send(Method::PUT, &path, &TwoPersonNew { setting, break_glass })?,
         None => client.get(&path)?,

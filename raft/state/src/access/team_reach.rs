@@ -1,0 +1,123 @@
+//! What a team may do beyond the default, because the centre has allowed it or the upgrade has kept
+//! it.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use tollbook_audit::actions::AdminAction;
+
+use super::policy_needs::{asks_any_approver, needed_capture};
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::admin_records::AdminEvent;
+use crate::audit::destinations::UNCHANGED;
+use crate::audit::entry::Entry;
+use crate::command::{
+    AccessRecord, GrantId, RELEASE_2_0, ReachOrigin, ServerId, TeamCapture, TeamObject, TeamReach,
+};
+use crate::rows::ReachRow;
+use crate::{CommandResult, GATEWAY_ACTOR, State, limits};
+
+impl State {
+    #[must_use]
+    pub fn team_reach(&self, team: &str) -> TeamReach {
+        self.access.team_reach.get(team).copied().unwrap_or_default()
+    }
+
+    /// How much less than the cluster's setting a policy may capture.
+    #[must_use]
+    pub fn allowed_capture(&self, policy: &str) -> TeamCapture {
+        let team = self.team_of_policy(policy).filter(|_| self.version() >= RELEASE_2_0);
+        team.map_or(TeamCapture::Any, |team| self.team_reach(team).capture)
+    }
+
+    /// The same for a grant's own policy.
+    #[must_use]
+    pub fn allowed_capture_under(&self, grant: &GrantId) -> TeamCapture {
+        // Every call asks, and most clusters have no teams.
+        if self.teams.owners.is_empty() {
+            return TeamCapture::Any;
+        }
+        let policy = self.grant(grant).and_then(|grant| grant.policy.as_deref());
+        policy.map_or(TeamCapture::Any, |name| self.allowed_capture(name))
+    }
+
+    /// Whether a guardrail's question about a call to this server is for central approvers only. A
+    /// central server may move to a team while the request waits.
+    pub(crate) fn are_guardrail_approvals_central(&self, server: ServerId) -> bool {
+        let team = self.team_of_server(server);
+        self.version() >= RELEASE_2_0
+            && !self.teams.descriptions.is_empty()
+            && team.is_none_or(|team| self.team_reach(team).approves_guardrails.is_none())
+    }
+
+    pub(crate) fn team_reach_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        team: &str,
+        mut reach: TeamReach,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        if !self.has_team(team) {
+            return Err(CommandResult::NotFound);
+        }
+        // The command may have waited for approval while the centre listed the groups.
+        reach.has_all_users &= self.groups_of_team(team).is_none();
+        if reach == self.team_reach(team) {
+            return Ok(UNCHANGED);
+        }
+        let before = self.team_fields(team);
+        if reach == TeamReach::default() {
+            self.access.remove(entry, ReachRow::TeamReach(team.into()));
+        } else {
+            entry.touch(self.access.insert(AccessRecord::TeamReach(team.into(), reach)));
+        }
+        let event = AdminEvent { actor, action: AdminAction::TeamPut, target: team, name: team };
+        self.described_record(entry, event, &(before, self.team_fields(team)));
+        Ok(DONE)
+    }
+
+    /// Ends the inherited reach of the teams whose groups the SSO rules now list, so that it does
+    /// not return with the removal of a list.
+    pub(crate) fn limit_teams_to_their_groups(&mut self, entry: &mut Entry, actor: &str) {
+        let all = self.access.team_reach.iter().map(|(team, reach)| (team.clone(), *reach));
+        for (team, reach) in Vec::from_iter(all) {
+            drop(self.team_reach_put(entry, actor, &team, reach));
+        }
+    }
+
+    /// The fields of a team's records that differ from the default.
+    pub(crate) fn team_reach_fields(&self, team: &str) -> Vec<(&'static str, String)> {
+        let reach = self.team_reach(team);
+        let fields = [
+            ("all_users", reach.has_all_users.then_some("inherited")),
+            ("capture", (reach.capture > TeamCapture::Cluster).then(|| reach.capture.name())),
+            ("capture_origin", reach.is_capture_inherited.then_some("inherited")),
+            ("approves_guardrails", reach.approves_guardrails.map(ReachOrigin::recorded)),
+        ];
+        fields.into_iter().filter_map(|(name, value)| Some((name, value?.into()))).collect()
+    }
+
+    /// Gives each team what it has depended on until now.
+    pub(crate) fn inherit_team_reach(&mut self, entry: &mut Entry) {
+        let (_, sso_rules) = self.sso_rule_parts().unwrap_or_default();
+        for team in Vec::from_iter(self.teams().map(|(team, _)| team.clone())) {
+            let has_all_users = sso_rules.contains_key(&team);
+            let mut reach = TeamReach { has_all_users, ..TeamReach::default() };
+            for object in self.objects_of(&team) {
+                if let TeamObject::Policy(name) = object
+                    && let Some(policy) = self.policy(name)
+                {
+                    let needed = needed_capture(&policy.text, self.capture().level);
+                    reach.capture = reach.capture.max(needed);
+                } else if let TeamObject::Server(id) = object
+                    && self.guardrails_on(*id).iter().any(|it| asks_any_approver(&it.text))
+                {
+                    reach.approves_guardrails = Some(ReachOrigin::Inherited);
+                }
+            }
+            reach.is_capture_inherited = reach.capture > TeamCapture::Cluster;
+            drop(self.team_reach_put(entry, GATEWAY_ACTOR, &team, reach));
+        }
+    }
+}
