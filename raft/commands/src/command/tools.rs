@@ -238,6 +238,19 @@ pub enum Permission {
 }
 
 impl Permission {
+    pub const ALL: [Self; 10] = [
+        Self::Monitor,
+        Self::Read,
+        Self::Approve,
+        Self::Administer,
+        Self::ReadPayloads,
+        Self::Identify,
+        Self::Decide,
+        Self::CopyLog,
+        Self::Backup,
+        Self::Lock,
+    ];
+
     /// The least privileged role that has this permission.
     #[must_use]
     pub const fn least_role(self) -> StaffRole {

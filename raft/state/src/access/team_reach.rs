@@ -15,6 +15,7 @@ use crate::command::{
     AccessRecord, GrantId, RELEASE_2_0, ReachOrigin, ServerId, TeamCapture, TeamObject, TeamReach,
 };
 use crate::rows::ReachRow;
+use crate::rows::tools::ApprovalStatus;
 use crate::{CommandResult, GATEWAY_ACTOR, State, limits};
 
 impl State {
@@ -67,6 +68,11 @@ impl State {
             return Ok(UNCHANGED);
         }
         let before = self.team_fields(team);
+        if self.team_reach(team).approves_guardrails.is_some()
+            && reach.approves_guardrails.is_none()
+        {
+            self.void_guardrail_requests(entry, team);
+        }
         if reach == TeamReach::default() {
             self.access.remove(entry, ReachRow::TeamReach(team.into()));
         } else {
@@ -75,6 +81,21 @@ impl State {
         let event = AdminEvent { actor, action: AdminAction::TeamPut, target: team, name: team };
         self.described_record(entry, event, &(before, self.team_fields(team)));
         Ok(DONE)
+    }
+
+    /// These requests were made while the team's approvers could decide them.
+    fn void_guardrail_requests(&mut self, entry: &mut Entry, team: &str) {
+        let mut requests = Vec::new();
+        for object in self.objects_of(team) {
+            if let TeamObject::Server(id) = object
+                && self.guardrails_on(*id).iter().any(|it| asks_any_approver(&it.text))
+            {
+                requests.extend(self.requests_among(self.grant_indexes.by_server.get(id)));
+            }
+        }
+        requests.retain(|request| request.status != ApprovalStatus::Refused);
+        let requests = requests.into_iter().cloned().collect();
+        self.void(entry, requests, "its team no longer approves what guardrails ask");
     }
 
     /// Ends the inherited reach of the teams whose groups the SSO rules now list, so that it does

@@ -112,7 +112,7 @@ impl State {
     }
 
     /// The requests of these grants. It reads the grants or the requests, whichever are fewer.
-    pub(super) fn requests_among(
+    pub(crate) fn requests_among(
         &self,
         grants: Option<&KeyTable<GrantId>>,
     ) -> Vec<&ApprovalRequest> {

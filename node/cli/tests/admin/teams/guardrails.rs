@@ -221,5 +221,7 @@ fn only_a_central_approver_remembers_a_value_in_a_guardrails_set() {
         assert_has(&said, "only a central approver");
     }
     assert_has(&pay(), "ran");
-    request_in(&pay());
+    let id = request_in(&pay());
+    fixture.run("team add red --approves-guardrails false", 0);
+    assert_has(&fixture.run(&format!("approval approve {id} {red}"), 6), "no longer approves");
 }

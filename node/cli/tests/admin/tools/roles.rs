@@ -72,7 +72,10 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
         assert_eq!(statuses(), [401; 3], "{end}");
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
-        if end == "owner remove" {
+        if end == "admin remove" {
+            fixture.run("user remove bob", 0);
+        }
+        if end != "admin rotate" {
             assert_has(&fixture.run("role add bob --role reader", 6), "TB-ADMIN-OFFBOARDED");
             fixture.run("user allow bob", 0);
         }

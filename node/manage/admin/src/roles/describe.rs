@@ -6,6 +6,8 @@ use tollbook_state::State;
 use tollbook_state::command::FurtherRole;
 use tollbook_state::command::RoleAssignment;
 
+use tollbook_state::command::Permission;
+
 use super::export;
 use crate::declarative::items::compared;
 
@@ -25,9 +27,12 @@ pub(crate) fn role(
         // The approver can ask the user whether this is the hash of their own token.
         item.details.push(format!("token hash: {}", hex(&staff.token.0)));
     } else if let Some(old) = old {
-        item.widens = old.role != staff.role
-            || old_servers != servers
-            || old_further != further
+        let is_gained = |right: Permission| staff.role.may(right) && !old.role.may(right);
+        let has_more_servers = !old_servers.is_empty()
+            && (servers.is_empty() || servers.iter().any(|server| !old_servers.contains(server)));
+        item.widens = Permission::ALL.into_iter().any(is_gained)
+            || has_more_servers
+            || further.iter().any(|role| !old_further.contains(role))
             || old.expires < staff.expires;
     }
     item

@@ -146,8 +146,9 @@ pub(crate) async fn remove(
     };
     let (grants, credentials) = context.replica.read(|state| count(state, &names));
     let has_account = context.replica.read(|state| {
-        let is_provisioned = || state.scim_user_for(&name).is_some();
-        state.sso_user(&name).map_or_else(is_provisioned, |known| !known.removed)
+        // A user whose access was revoked piece by piece can still be offboarded.
+        let is_known = || state.scim_user_for(&name).is_some() || state.user_named(&name).is_some();
+        state.sso_user(&name).map_or_else(is_known, |known| !known.removed)
             || state.role_assignment_of(&name).is_some()
     });
     if grants + credentials == 0 && !has_account {

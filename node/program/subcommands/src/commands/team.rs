@@ -74,7 +74,8 @@ pub(super) struct MoveArgs {
     node: NodeArgs,
 }
 
-const HEADS: [&str; 6] = ["team", "description", "servers", "policies", "credentials", "members"];
+const HEADS: [&str; 7] =
+    ["team", "description", "servers", "policies", "credentials", "members", "may"];
 
 pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failure> {
     match command {
@@ -114,7 +115,14 @@ pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failu
 }
 
 fn cells(team: &Team) -> Vec<String> {
-    let lists = [&team.servers, &team.policies, &team.credentials, &team.members];
+    let mut allowed = Vec::new();
+    if team.capture != TeamCapture::Cluster {
+        allowed.push(format!("capture {}", team.capture.name()));
+    }
+    if team.approves_guardrails {
+        allowed.push("approve guardrails".to_owned());
+    }
+    let lists = [&team.servers, &team.policies, &team.credentials, &team.members, &allowed];
     let texts = [team.name.clone(), team.description.clone()].into_iter();
     let texts = texts.chain(lists.map(|names| names.join(", ")));
     texts.map(|text| if text.is_empty() { "-".to_owned() } else { text }).collect()
