@@ -91,7 +91,7 @@ fn a_removal_is_remembered_until_the_access_is_given_again_unless_the_files_made
     world.accept(vec![assign("Bob"), remove.into(), revoke(GRANT)]);
     let removed = [bot(), RemovedAccess::Role("bob".into())];
     assert!(removed.iter().all(|it| world.state.removal_of(it).is_some()));
-    let Command::GrantPut(again) = new_grant(1) else { unreachable!() };
+    let Command::GrantPut(again) = new_grant(1) else { panic!("another command") };
     let id = again.grant;
     let again = Command::GrantPut(GrantPut { label: "ci-bot".into(), ..again });
     world.accept(vec![assign("bob"), again]);
@@ -109,7 +109,7 @@ fn a_removal_that_files_name_is_never_displaced() {
     world.lower_limit(Bound::Removals, 1);
     world.accept(vec![revoke(GRANT), AccessCommand::NamedInFiles(vec![bot()]).into()]);
     for number in 1..=3 {
-        let Command::GrantPut(put) = new_grant(number) else { unreachable!() };
+        let Command::GrantPut(put) = new_grant(number) else { panic!("another command") };
         let id = put.grant;
         world.accept(vec![Command::GrantPut(put), revoke(id)]);
     }
@@ -205,7 +205,7 @@ fn the_claim_counts_until_scim_has_spoken() {
 fn the_rise_and_a_restore_keep_what_objects_depended_on() {
     let mut world = World::of_version(RELEASE_1_2);
     let text = json!({"tools": {"read": {"labels": ["pii"]}}, "audit": {"capture": "none"}});
-    let Command::GrantPut(put) = new_grant(1) else { unreachable!() };
+    let Command::GrantPut(put) = new_grant(1) else { panic!("another command") };
     let alone = GrantPut { owner: None, policy: Some("labels".into()), ..put };
     let id = alone.grant;
     let objects = [TeamObject::Server(SERVER), TeamObject::Policy("labels".into())];

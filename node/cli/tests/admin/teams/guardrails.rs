@@ -223,5 +223,6 @@ fn only_a_central_approver_remembers_a_value_in_a_guardrails_set() {
     assert_has(&pay(), "ran");
     let id = request_in(&pay());
     fixture.run("team add red --approves-guardrails false", 0);
-    assert_has(&fixture.run(&format!("approval approve {id} {red}"), 6), "no longer approves");
+    fixture.run(&format!("approval approve {id} {red}"), 6);
+    assert_has(&fixture.run(&format!("approval show {id}"), 0), "no longer approves");
 }
