@@ -38,7 +38,7 @@ test("the form sets, keeps and removes a stdio server's limits", async () => {
   await page.getByLabel("Private networks").fill("10.0.0.0/8");
   await page.getByLabel("File access").selectOption("listed");
   await page.getByLabel("Home directory").selectOption("separate");
-  const command = "--private-network=10.0.0.0/8 --read=none --home-per-user --stdio";
+  const command = "--private-network=10.0.0.0/8 --read=none --stdio";
   assert.ok((await page.textContent("main form"))?.includes(command));
   await audit(page);
   await press(page, "Add and test connection");
@@ -57,19 +57,24 @@ test("the form sets, keeps and removes a stdio server's limits", async () => {
     await sees(page, text);
   await audit(page);
 
-  await edit({ "Network access": "none", "File access": "unlimited", "Home directory": "shared" });
-  assert.deepEqual(await stored(), { network: [], private_networks: limits.private_networks });
+  await edit({ "Network access": "none", "File access": "any", "Home directory": "shared" });
+  assert.deepEqual(await stored(), { network: [], private_networks: limits.private_networks, reads: ["any"], shared_home: true });
   for (const user of ["ann", "bob"])
     await fixture.command(`grant create ${user} --server local --user ${user}`);
   await go(page, "servers?name=local");
-  for (const text of ["No network", "Shared by all users", "--home-per-user"])
+  for (const text of ["No network", "Shared by all users"])
     await sees(page, text);
 });
 
 test("the page sets a server's state, shows its last exit, and restarts it", async () => {
-  await edit({ "State between calls": "stateful" });
+  await go(page, "servers?name=local");
+  await press(page, "Edit");
+  await page.getByLabel("Stateless").check();
+  await page.getByLabel("Timeout of a call").fill("90s");
+  await page.locator("dialog[open] [type=submit]").click();
+  await sees(page, "Server saved");
   const server = JSON.parse(await fixture.command("server show local --output json"));
-  assert.equal(server.state, "stateful");
+  assert.deepEqual([server.state, server.timeout], ["stateless", "90s"]);
   await sees(page, "The server exited with code");
   await submit(page, "Restart", {});
   await sees(page, "Processes ended: 0.");

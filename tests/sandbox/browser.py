@@ -1,4 +1,4 @@
-"""Lets the published Playwright server open a page in Chromium, in the default sandbox."""
+"""Lets the published Playwright server open a page in Chromium, with only the rights that it needs."""
 
 import socket
 import ssl
@@ -25,11 +25,10 @@ def main(binary: str, root: Path) -> None:
     node.configure('[stdio]\nmode = "confined"')
     with ExitStack() as stack:
         start(node, stack, UNPRIVILEGED)
-        # A home for each user has the longest path.
-        flags = ["--stdio", "--home-per-user", "--on-change=note", *trusted_certificates()]
+        address = f"localhost:{listener.getsockname()[1]}"
+        flags = ["--stdio", "--unix-sockets", f"--network={address}", "--on-change=note", *trusted_certificates()]
         node.run("server", "add", "browser", *flags, "--", *PLAYWRIGHT.split())
-        url = f"http://127.0.0.1:{listener.getsockname()[1]}/"
-        result = Session(node, "browser", "ann").call("browser_navigate", {"url": url})
+        result = Session(node, "browser", "ann").call("browser_navigate", {"url": f"http://{address}/"})
         if "Opened in the sandbox" not in result:
             raise Failure(f"the browser returned: {result[:2000]}")
     print("Playwright opens a page in Chromium")

@@ -41,7 +41,8 @@ HOSTS = {f"{name}.test": FORBIDDEN for name in UNLISTED} | {
     "node.test": "127.0.0.1",
 }
 LISTED = [f"{name}.test:{PORT}" for name in ("allowed", "*.wild", "internal", "private", "six", "link")]
-NETWORKS = ["10.1.0.0/16", "127.0.0.0/8", "169.254.0.0/16"]
+# The stand-in for a public host is an address of this machine, so it must be named too.
+NETWORKS = ["10.1.0.0/16", "127.0.0.0/8", "169.254.0.0/16", f"{ALLOWED}/32"]
 SECRET = b"secret"
 # The attempts that reached something that they must not.
 reached: list[str] = []

@@ -112,8 +112,10 @@ def install(node: Node, root: Path) -> None:
     bundle.write_text("".join(Path(file).read_text() for file in trusted if file))
     # A site's registries may be mirrors with private addresses.
     mirrors = {f"{found[4][0]}/32" for name in REGISTRIES for found in socket.getaddrinfo(name, 443, socket.AF_INET)}
+    # The stand-in is an address of this machine.
+    networks = mirrors | {f"{STAND_IN}/32"}
     for name, server in SERVERS.items():
-        flags = [f"--network={server.host}", *(f"--private-network={it}" for it in mirrors), "--home-per-user"]
+        flags = [f"--network={server.host}", *(f"--private-network={it}" for it in networks), "--home-per-user"]
         flags += [f"--read={documents}", f"--read={bundle}", f"--write={documents / 'work'}", "--on-change=note"]
         variables = f"NODE_EXTRA_CA_CERTS={bundle} SSL_CERT_FILE={bundle} {server.variables}"
         flags += [f"--env={it.replace('=', ': text:')}" for it in variables.replace("%", str(documents)).split()]

@@ -25,6 +25,8 @@ const ROWS: &[(&str, &str)] = &[
     ("Legal holds", "LEGAL_HOLDS HOLD_USERS"),
     ("Known values", "commands/SET_VALUES limits/KNOWN_VALUES"),
     ("Held calls", "waiting/WAITING_MAX waiting/WAITING_PER_GRANT"),
+    ("Callers whose", "STATE_HOLDERS"),
+    ("First lists", "FIRST_LISTS"),
     ("Sessions of hooks", "HOOK_FACTS_PER_HOLDER commands/HOOK_FACTS 30*HOOK_CALL_US"),
     ("Hook calls that", "HOOK_FACTS_PER_HOLDER limits/SETTLED"),
     ("Remembered", "commands/REMOVALS"),

@@ -31,7 +31,6 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
             ("control/src/doctor/users.rs", 3),
             ("control/src/inherited.rs", 2),
             ("control/src/monitoring/metrics.rs", 1),
-            ("control/src/stdio_homes.rs", 1),
             ("control/src/vault/rotate.rs", 2),
             ("scim/src/query.rs", 1),
         ],

@@ -1,5 +1,7 @@
 """A working day with a short idle time: no call may fail, and the processes must be gone at its end.
 
+Only a user who returns after their process has ended may be told once that its state is lost.
+
 Usage: day.py BINARY FOLDER USERS_SCRIPT [default|stateless]...
 """
 
@@ -130,9 +132,12 @@ async def connect(user: User) -> None:
         raise Failure(f"a user got no tools: {listed}")
 
 
-async def work(user: User, reconnects: bool) -> None:
+async def work(user: User, reconnects: bool, may_have_lost_state: bool) -> None:
     for name, server in SERVERS.items():
         result = await user.call(f"{name}_{server.tool}", server.arguments)
+        if may_have_lost_state and "[STATE LOST]" in json.dumps(result):
+            print(f"a returning user is told that {name} has lost its state", flush=True)
+            result = await user.call(f"{name}_{server.tool}", server.arguments)
         if result.get("isError") or server.expected not in json.dumps(result):
             raise Failure(f"a call to {name} failed: {result}")
     if reconnects:
@@ -151,7 +156,8 @@ async def day(node: Node, tokens: list[str], script: str, reconnects: bool) -> s
     shifts.append(shifts[0])
     peak = 0
     for number, shift in enumerate(shifts, 1):
-        await asyncio.gather(*(work(user, reconnects) for user in shift))
+        may_have_lost_state = reconnects and number == len(shifts)
+        await asyncio.gather(*(work(user, reconnects, may_have_lost_state) for user in shift))
         peak = max(peak, processes(node))
         print(f"shift {number} of {len(shifts)}: {processes(node)} processes", flush=True)
     ended = time.monotonic()

@@ -99,6 +99,7 @@ bounds! {
     SsoRulesBytes: limits::OAUTH_TEXT_BYTES, "bytes of SSO rules";
     SsoUsers: limits::SSO_USERS, "SSO users", before RELEASE_1_2 100_000;
     Staff: limits::STAFF, "users with roles", before RELEASE_1_2 1024;
+    StateHolders: limits::STATE_HOLDERS, "sessions with state";
     Teams: limits::TEAMS, "teams", before RELEASE_1_2 256;
     Tickets: limits::TICKETS, "open links and sessions";
     TokenRows: limits::TOKEN_ROWS, "sets of OAuth tokens", before RELEASE_1_2 100_000;
@@ -112,7 +113,12 @@ impl Bound {
     pub const fn displaces(self) -> bool {
         matches!(
             self,
-            Self::Handles | Self::HookFacts | Self::Removals | Self::Rounds | Self::Settled
+            Self::Handles
+                | Self::HookFacts
+                | Self::Removals
+                | Self::Rounds
+                | Self::Settled
+                | Self::StateHolders
         )
     }
 

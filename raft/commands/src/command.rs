@@ -34,6 +34,7 @@ mod reviews;
 mod scim;
 mod senders;
 mod servers;
+mod sessions;
 mod shadow;
 mod software;
 mod teams;
@@ -99,7 +100,7 @@ pub use oauth::{
     TokenPair,
 };
 pub use parts::{NewPart, PartCommand};
-pub use pinning::ToolState;
+pub use pinning::{INSTRUCTIONS_NAME, SKILL_PREFIX, ToolState, is_text_name};
 pub use policies::{LimitRow, PolicyPut, RuleRow, Scope, Window};
 pub use quota::{Account, Counter, CounterKey};
 pub use reach::{ReachOrigin, is_plain_remote};
@@ -112,9 +113,10 @@ pub use scim::{
 pub use senders::signing_start;
 pub use senders::{SenderBinding, SenderCommand, SenderEvidence, UsedProof, signing_key_name};
 pub use servers::{
-    NetworkLimit, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
-    Upstream,
+    NetworkLimit, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, StdioReach,
+    Transport, Upstream,
 };
+pub use sessions::{CallerKey, StateHolder};
 pub use shadow::{ShadowCommand, ShadowRule, ShadowRuling};
 pub use software::{
     ObservedSoftware, ResolvedPackage, SoftwareEntry, SoftwareHistory, SoftwareNotice,
@@ -126,8 +128,8 @@ pub use teams::{
 };
 pub use tools::{
     APPROVAL_TERMS, AdmissionControls, DeferredRule, Definition, EARLY_COUNTS, ExactCall,
-    FilteringExtent, InspectionSummary, Inventory, Label, Labels, ListCaller, Listing, OnChange,
-    Permission, RoleAssignment, StaffRole, TaskOrigin, Tool, ToolCommand, ToolVariants,
+    FilteringExtent, InspectionSummary, Inventory, Label, Labels, ListCaller, ListScope, Listing,
+    OnChange, Permission, RoleAssignment, StaffRole, TaskOrigin, Tool, ToolCommand, ToolVariants,
 };
 pub use users::{GrantHistory, User, UserCommand, UserId};
 pub use vault::{
@@ -557,6 +559,8 @@ pub enum Command {
     DenialsCounted(Vec<CountedDenials>),
     /// See [`AccessCommand`].
     Reach(Box<AccessCommand>),
+    /// Stores what serves a caller's tool calls from now on. Writes no record.
+    HolderPut(CallerKey, StateHolder),
 }
 
 impl From<AccessCommand> for Command {
@@ -719,7 +723,8 @@ impl Command {
             Self::ServerKeysMove(..)
             | Self::Recovery(_)
             | Self::DenialsCounted(_)
-            | Self::Reach(_) => RELEASE_2_0,
+            | Self::Reach(_)
+            | Self::HolderPut(..) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -340,6 +340,15 @@ pub const HOOK_WORKSPACE_US: u64 = 30 * HOOK_CALL_US;
 /// How long after its hook a call can still be reported: one day.
 pub const HOOK_CALL_US: u64 = 86_400_000_000;
 
+/// Callers whose process or session is remembered. The least recently renewed is evicted first.
+pub const STATE_HOLDERS: usize = 1 << 18;
+/// How long one is remembered after its last renewal: seven days.
+pub const STATE_HOLDER_US: u64 = 7 * 86_400_000_000;
+/// Bytes of the encrypted session ID that is stored with one.
+pub const SEALED_SESSION_BYTES: usize = 2048;
+/// First lists that are remembered. Beyond that, none is trusted.
+pub const FIRST_LISTS: usize = 1 << 22;
+
 /// Reports of stdio servers' connections in one command.
 pub const CONNECTION_REPORTS: usize = 64;
 /// Bytes of the host in such a report.

@@ -511,6 +511,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Lock(_) => "lock",
         Command::Known(_) => "known_values",
         Command::Scim(_) => "scim",
+        Command::HolderPut(..) => "holder_put",
         Command::HookPut(..) => "hook_put",
         Command::Connections(_) => "connections",
         Command::SoftwareSeen(_) | Command::SoftwareRestore(_) => "software",

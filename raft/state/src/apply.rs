@@ -197,6 +197,9 @@ impl State {
             Command::Scim(command) => self.scim_command(entry, *command).unwrap_or_else(identity),
             Command::Lock(command) => self.lock_command(entry, *command).unwrap_or_else(identity),
             Command::Known(command) => self.known_command(entry, *command).unwrap_or_else(identity),
+            Command::HolderPut(key, holder) => {
+                self.holder_put(entry, key, holder).unwrap_or_else(identity)
+            }
             Command::HookPut(key, fact) => {
                 let most = self.limit(Bound::HookFacts).max;
                 self.hooks.put(entry, key, fact, most).unwrap_or_else(identity)

@@ -2,6 +2,7 @@
 
 pub(crate) mod admit;
 pub(crate) mod handles;
+pub(crate) mod holders;
 pub(crate) mod hooks;
 pub(crate) mod input_rounds;
 pub(crate) mod inputs;

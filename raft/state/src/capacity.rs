@@ -92,6 +92,7 @@ impl State {
             Bound::Grants => self.grants.len(),
             Bound::Groups => self.oauth.groups_bytes,
             Bound::Handles => self.handles.len(),
+            Bound::StateHolders => self.holders.len(),
             Bound::HookFacts => self.hooks.highest_count(),
             Bound::Issuers => self.issuers.len(),
             Bound::JoinTokens => self.join_tokens.len(),

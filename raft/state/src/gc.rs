@@ -34,6 +34,7 @@ impl State {
         self.marks.forget_expired(entry);
         self.forget_former_marks(entry);
         self.hooks.forget_expired(entry);
+        self.holders.forget_expired(entry);
         self.forget_changes(entry);
         self.forget_tickets(entry);
         self.forget_day_keys(entry);

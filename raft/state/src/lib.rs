@@ -198,6 +198,7 @@ pub struct State {
     directory: directory::UserTables,
     task_calls: StateTable<(GrantId, Handle), calls::tasks::TaskCall>,
     hooks: calls::hooks::HookFacts,
+    holders: calls::holders::HolderTable,
     locks: locks::table::LockTable,
     known: known::table::KnownTables,
     scim: scim::table::ScimTables,

@@ -270,6 +270,7 @@ impl State {
             }
             Row::Written => encoded(self.written.as_ref()),
             Row::Known(row) => self.known.value(row),
+            Row::Holder(key) => encoded(self.holders.get(key)),
             Row::Hook(key) => encoded(self.hooks.get(key)),
             Row::Software(id) => encoded(self.software.get(id)),
             Row::Scim(row) => encoded(self.scim.get(**row).as_ref()),
@@ -358,6 +359,7 @@ impl State {
             .chain(written)
             .chain(self.known.rows())
             .chain(self.hooks.rows())
+            .chain(self.holders.rows())
             .chain(self.locks.all().map(|lock| Row::Lock(lock.terms.id)))
             .chain(self.denials.keys().copied().map(Row::Denials))
             .chain(task_calls.map(|(grant, handle)| Row::TaskCall(*grant, *handle)))
@@ -531,6 +533,7 @@ impl State {
                 self.checks.insert(name.clone(), check);
                 Row::Check(name)
             }
+            Some(rows::HOLDER) => self.holders.insert(row.decode()?),
             Some(rows::HOOK) => self.hooks.insert(row.decode()?),
             Some(rows::ISSUER) => {
                 let issuer: crate::TrustedIssuer = row.decode()?;

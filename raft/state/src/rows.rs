@@ -78,6 +78,7 @@
 //! | `?` | [`ExternalCheck`](crate::ExternalCheck) | name |
 //! | `$` | an object from configuration files, and their source | `KIND/NAME` |
 //! | `-` | [`AccessRecord`](crate::command::AccessRecord) | an encoded `ReachRow` |
+//! | `:` | [`StateHolder`](crate::command::StateHolder) | grant id, hash of the caller |
 
 pub(crate) mod console;
 mod groups;
@@ -97,9 +98,9 @@ pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::codec::{CodecError, decode, encode, encode_after};
 use crate::command::GrantOption;
 use crate::command::{
-    CallId, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId, LimitRow,
-    LockId, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, UserId, ValueHash,
-    VaultId, WrappedDataKey,
+    CallId, CallerKey, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId,
+    LimitRow, LockId, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, UserId,
+    ValueHash, VaultId, WrappedDataKey,
 };
 #[cfg(doc)]
 use crate::command::{Counter, DIGESTS, Pruned};
@@ -623,6 +624,7 @@ pub(crate) enum Row {
     Managed(String),
     Recovery,
     Access(Box<ReachRow>),
+    Holder(CallerKey),
 }
 
 pub(crate) const ROUND: u8 = b'a';
@@ -679,6 +681,7 @@ pub(crate) const MARK: u8 = b'*';
 pub(crate) const CHECK: u8 = b'?';
 pub(crate) const MANAGED: u8 = b'$';
 pub(crate) const ACCESS: u8 = b'-';
+pub(crate) const HOLDER: u8 = b':';
 
 impl Row {
     /// The row's key in the store's column family for the state.
@@ -758,6 +761,7 @@ impl Row {
             Self::Check(name) => joined(CHECK, name.as_bytes()),
             Self::Managed(object) => joined(MANAGED, object.as_bytes()),
             Self::Access(row) => joined(ACCESS, &encode(row)),
+            Self::Holder(key) => joined(HOLDER, &encode(key)),
         }
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod annotations;
 pub(crate) mod connections;
 pub(crate) mod credentials;
 pub(crate) mod definitions;
+mod first_lists;
 pub(crate) mod inventory;
 pub(crate) mod oauth_connections;
 pub(crate) mod pinned_hashes;

@@ -116,6 +116,7 @@ impl State {
             | Row::GrantDays(_)
             | Row::Gs(_)
             | Row::Handle(..)
+            | Row::Holder(_)
             | Row::Hook(_)
             | Row::JoinToken(_)
             | Row::Known(_)

@@ -70,7 +70,7 @@ causes! {
     /// The leader closed the call after all of its timeouts.
     Settle = "settle",
     Shutdown = "shutdown",
-    /// A stateful stdio server was restarted.
+    /// The process or session that had served the caller was lost.
     StateLost = "state_lost",
     /// A stdio server could not be started, or took no input.
     Stdio = "program",

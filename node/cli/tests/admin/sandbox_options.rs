@@ -36,6 +36,14 @@ fn add(fixture: &ClusterFixture, words: &str, code: i32) -> String {
     add_command(fixture, words, "true", code)
 }
 
+fn default_options() -> Value {
+    json!({"observe": true, "reads": [], "home_per_user": true})
+}
+
+fn offline_options() -> Value {
+    json!({"network": [], "reads": [], "home_per_user": true})
+}
+
 fn sandbox(fixture: &ClusterFixture) -> Value {
     fixture.json("server show s")["sandbox"].clone()
 }
@@ -54,29 +62,29 @@ fn server_set_changes_only_the_options_that_it_names() {
     for value in ["api.example.com, *.example.org:8443", "10.0.0.0/8", "/usr/share", "per user"] {
         assert_has(&shown, value);
     }
-    let private = ["10.0.0.0/8"];
-    for (flags, wanted) in [
-        ("--on-change note", all_options()),
+    let mut wanted = all_options();
+    let gone = Value::Null;
+    for (flags, changes) in [
+        ("--on-change note", json!({})),
+        ("--network observe --read none", json!({"network": gone, "observe": true, "reads": []})),
+        ("--shared-home", json!({"home_per_user": gone, "shared_home": true})),
+        ("--network 192.0.2.1:5432 --network observe", json!({"network": ["192.0.2.1:5432"]})),
+        ("--network none", json!({"network": [], "observe": gone})),
+        ("--network any", json!({"network": ["any"], "private_networks": gone})),
+        ("--read any --unix-sockets", json!({"reads": ["any"], "unix_sockets": true})),
+        ("--directory /usr/share", json!({"directory": "/usr/share"})),
         (
-            "--network observe --read none --without home-per-user",
-            json!({"observe": true, "private_networks": private, "reads": []}),
+            "--without network --without read",
+            json!({"network": gone, "observe": true, "reads": []}),
         ),
-        (
-            "--network 192.0.2.1:5432 --network observe --without read",
-            json!({"network": ["192.0.2.1:5432"], "observe": true, "private_networks": private}),
-        ),
-        ("--network a.example --without private-network", json!({"network": ["a.example"]})),
-        (
-            "--private-network 10.0.0.0/8",
-            json!({"network": ["a.example"], "private_networks": private}),
-        ),
-        ("--network none", json!({"network": [], "private_networks": private})),
-        ("--without network", Value::Null),
+        ("--without shared-home", json!({"home_per_user": true, "shared_home": gone})),
     ] {
         fixture.run(&format!("server set s {flags}"), 0);
+        let fields = wanted.as_object_mut().unwrap();
+        fields.extend(changes.as_object().unwrap().clone());
+        fields.retain(|_, value| !value.is_null());
         assert_eq!(sandbox(&fixture), wanted, "{flags}");
     }
-    assert_has(&fixture.run("server show s", 0), "no limit");
 }
 
 #[test]
@@ -87,7 +95,9 @@ fn contradictory_or_invalid_options_are_rejected() {
         ("--network none --network a.example", "cannot be combined"),
         ("--network none --network observe", "cannot be combined"),
         ("--read none --read /usr", "cannot be combined"),
-        ("--private-network 10.0.0.0/8", "under a network limit"),
+        ("--network any --network a.example", "cannot be combined"),
+        ("--network any --private-network 10.0.0.0/8", "under a network limit"),
+        ("--timeout soon", "whole number of seconds"),
         ("--network https://a.example/", "https://a.example/"),
         ("--read docs", "absolute"),
     ] {
@@ -125,7 +135,7 @@ fn a_request_without_sandbox_keeps_the_limits() {
     assert_eq!(sandbox(&fixture), all_options());
     body["sandbox"] = json!({});
     assert_eq!(put(&body).status(), 200);
-    assert_eq!(sandbox(&fixture), Value::Null);
+    assert_eq!(sandbox(&fixture), default_options());
 }
 
 #[test]
@@ -134,15 +144,14 @@ fn exported_options_apply_to_another_cluster() {
     add(&source, &format!("s {ALL_FLAGS}"), 0);
     add(&source, "offline --network none --read none", 0);
     add(&source, "observed --network observe", 0);
+    add(&source, "open --network any --read any --shared-home --unix-sockets --timeout 9s", 0);
     let export = |fixture: &ClusterFixture| text(&fixture.nodes[0].run(&["export"]).stdout);
     let file = source.file("all.yaml", &export(&source));
     assert_has(&source.run(&format!("plan {file}"), 0), "no changes");
     target.run(&format!("apply {file}"), 0);
     assert_eq!(export(&target), export(&source));
     assert_eq!(sandbox(&target), all_options());
-    for (name, wanted) in
-        [("offline", json!({"network": [], "reads": []})), ("observed", json!({"observe": true}))]
-    {
+    for (name, wanted) in [("offline", offline_options()), ("observed", default_options())] {
         assert_eq!(target.json(&format!("server show {name}"))["sandbox"], wanted);
     }
 }
@@ -166,10 +175,10 @@ fn a_limit_without_a_value_in_a_file_is_an_error() {
         assert_has(&said, reason);
         assert_has(&said, "c.yaml:");
     }
-    assert_eq!(sandbox(&fixture), json!({"network": [], "reads": []}));
+    assert_eq!(sandbox(&fixture), offline_options());
     let plan = fixture.run(&format!("plan {}", file_with(&fixture, "")), 3);
     assert_has(&plan, "(widens access)");
-    assert_has(&plan, "sandbox.network: none -> no limit");
+    assert_has(&plan, "sandbox.network: none -> public hosts");
 }
 
 #[test]
@@ -178,13 +187,13 @@ fn an_approver_sees_every_option() {
     add(&fixture, &format!("s {ALL_FLAGS}"), 0);
     let [(_, ann), (_, bob)] = ["ann", "bob"].map(|name| fixture.user(name, "administrator"));
     fixture.run("two-person everything", 0);
-    let set = format!("server set s --network b.example --network observe --without read {ann}");
+    let set = format!("server set s --network b.example --network observe --read any {ann}");
     let id = String::from_iter(fixture.run(&set, 75).chars().take(10));
     let request = fixture.run(&format!("approval show {id} {bob}"), 0);
     for line in [
         r#"sandbox.network: ["api.example.com","*.example.org:8443"] -> ["b.example"]"#,
         "sandbox.observe: (none) -> true",
-        r#"sandbox.reads: ["/usr/share"] -> no limit"#,
+        r#"sandbox.reads: ["/usr/share"] -> any"#,
         r#"unchanged sandbox.private_networks: ["10.0.0.0/8"]"#,
         "unchanged sandbox.home_per_user: true",
     ] {
@@ -198,43 +207,50 @@ fn an_approver_sees_every_option() {
 #[test]
 fn a_server_that_the_node_would_not_run_is_refused() {
     let strict = ClusterFixture::of(1, &format!("{SANDBOXED}strict = true\n"));
-    let said = add(&strict, "s --network none", 6);
+    let said = add(&strict, "s --network none --read any", 6);
     assert_has(&said, "TB-ADMIN-SANDBOX");
     assert_has(&said, "--read");
     assert_has(&strict.run(&format!("plan {}", file_with(&strict, "")), 2), "strict");
-    add(&strict, "s --network none --read none --home-per-user", 0);
-    assert_has(&strict.run("server set s --without read", 6), "TB-ADMIN-SANDBOX");
+    add(&strict, "s --network none", 0);
+    for opening in ["--read any", "--network any", "--shared-home", "--unix-sockets"] {
+        assert_has(&strict.run(&format!("server set s {opening}"), 6), "TB-ADMIN-SANDBOX");
+    }
     let unconfined = ClusterFixture::of(1, "\n[stdio]\nmode = \"unconfined\"\n");
     assert_has(&add(&unconfined, "s --network none", 6), "without a sandbox");
 }
 
 #[test]
-fn commands_say_who_shares_a_home_and_when_it_is_deleted() {
+fn commands_say_where_the_homes_of_a_removed_user_or_server_go() {
     let fixture = ClusterFixture::of(1, SANDBOXED);
-    add(&fixture, "s", 0);
-    for user in ["ann", "bob", "cat"] {
+    add(&fixture, "s --shared-home", 0);
+    for user in ["ann", "bob"] {
         fixture.run(&format!("grant create {user} --server s --user {user}"), 0);
     }
-    assert_has(&fixture.run("server show s", 0), "the 3 users of server `s` share one home");
-    assert_has(&add(&fixture, "new", 0), "all users of server `new` share one home");
-    assert!(!fixture.run("user remove cat", 0).contains("homes"));
-    let said = fixture.run("server set s --home-per-user", 0);
-    assert!(!said.contains("--home-per-user"), "{said}");
-    for user in ["ann", "bob"] {
-        let said = fixture.run(&format!("user remove {user}"), 0);
-        assert_has(&said, "deletes the user's homes on s within");
-    }
-    assert_has(&fixture.run("server remove s", 0), "deletes the server's homes");
-    add(&fixture, "s --env KEY:own:key", 0);
+    assert!(!fixture.run("user remove bob", 0).contains("homes"));
+    fixture.run("server set s --home-per-user", 0);
+    assert_has(&fixture.run("user remove ann", 0), "programs/kept");
+    assert_has(&fixture.run("server remove s", 0), "programs/kept");
+    add(&fixture, "s --shared-home --env KEY:own:key", 0);
     assert_eq!(fixture.json("server show s")["separate_homes"], true);
 }
 
 #[test]
-fn the_library_suggests_the_hosts_of_a_known_package() {
+fn a_known_package_gets_the_hosts_of_its_library_entry() {
     let fixture = ClusterFixture::of(1, SANDBOXED);
-    let (command, hint) = ("true -y tavily-mcp@0.2.22", "`--network api.tavily.com`");
-    assert_has(&add_command(&fixture, "a", command, 0), hint);
-    assert!(!add_command(&fixture, "b --network none", command, 0).contains(hint));
+    add_command(&fixture, "s", "true -y tavily-mcp@0.2.22", 0);
+    assert_eq!(sandbox(&fixture)["network"], json!(["api.tavily.com"]));
+    assert_eq!(fixture.json("server show s")["state"], "stateless");
+    assert_eq!(fixture.json("server set s --without stateless")["state"], "stateful");
     let library = tollbook().args(["policy", "library", "tavily"]).output();
-    assert_has(&text(&library.unwrap().stderr), hint);
+    assert_has(&text(&library.unwrap().stderr), "reaches api.tavily.com");
+}
+
+#[test]
+fn settings_that_cannot_work_get_a_warning() {
+    let fixture = ClusterFixture::of(1, SANDBOXED);
+    let memory = "true -y @modelcontextprotocol/server-memory";
+    assert_has(&add_command(&fixture, "memory", memory, 0), "--env 'MEMORY_FILE_PATH: text:");
+    let browser = "true -y @playwright/mcp";
+    assert_has(&add_command(&fixture, "browser", browser, 0), "needs Unix sockets");
+    assert_has(&add(&fixture, "slow --timeout 23h", 0), "raise `timeouts.call_max`");
 }

@@ -218,7 +218,11 @@ fn connections_are_summarised_and_the_suggested_command_works() {
     let script = code.path().join("server.sh");
     fs::write(&script, format!("(echo >/dev/tcp/localhost/{port})\n{SCRIPT}")).unwrap();
     let listed = format!("--network localhost:{port}");
-    add_stdio(&fixture, &listed, &format!("bash {}", script.display()));
+    add_stdio(
+        &fixture,
+        &format!("--network a.example:{port}"),
+        &format!("bash {}", script.display()),
+    );
     let agent = fixture.agent("s", &json!({}));
     let wait_for_row = |result: &str| {
         agent.in_session();
@@ -232,15 +236,15 @@ fn connections_are_summarised_and_the_suggested_command_works() {
         })
     };
     // The gateway's own process has connected too.
-    let denied = wait_for_row("private_address");
+    let denied = wait_for_row("not_listed");
     assert_eq!([&denied["host"], &denied["count"]], [&json!("localhost"), &json!(2)]);
     let search = "audit search --kind connection --server s --user ann --decision deny";
-    let wanted = format!("s  s  localhost:{port}  deny  private_address  ×1\n");
+    let wanted = format!("s  s  localhost:{port}  deny  not_listed  ×1\n");
     assert_has(&fixture.run(search, 0), &wanted);
     let metric = "tollbook_stdio_connections_denied_total 2\n";
     eventually(|| fixture.metrics().contains(metric).then_some(()));
 
-    let observe = "--network observe --private-network 127.0.0.0/8";
+    let observe = "--network observe";
     fixture.run(&format!("server set s {listed} {observe}"), 0);
     wait_for_row("observed");
     let table = fixture.run("server connections s", 0);

@@ -179,6 +179,8 @@ fn a_session_works_on_every_node_and_only_for_its_grant() {
     let pinged = executable.ask(&nodes[1], "POST", moved, PING);
     assert_eq!(pinged.status(), 200, "{}", pinged.body);
     assert_eq!(http.ask(&nodes[1], "POST", kept, PING).status(), 200);
+    let refused = executable.ask(&nodes[1], "POST", moved, &call("say"));
+    assert!(refused.body.contains("[STATE LOST]"), "{}", refused.body);
     let said = executable.ask(&nodes[2], "POST", moved, &call("say"));
     assert!(said.body.contains("hello"), "{} {}", said.head, said.body);
 }

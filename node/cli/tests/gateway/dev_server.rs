@@ -59,7 +59,7 @@ fn a_stdio_server_is_protected_in_one_step() {
     assert_has(&dev.line(), "allowed   delete_note");
 
     assert_refused(&desk.run("call create_note"), 1, "TB-CALL-FAILED");
-    assert_has(&[dev.line(), dev.line(), dev.line()].concat(), "`--write DIR`");
+    assert_has(&[dev.line(), dev.line(), dev.line()].concat(), "in the project, add `--write /");
     assert!(!desk.0.path().join("notes/note").exists());
     assert_refused(&desk.run("call get_crash"), 4, "TB-CALL-UNKNOWN");
     assert_has(&stderr(&desk.run("call get_notes")), "did you mean `get_note`?");

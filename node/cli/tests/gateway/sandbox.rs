@@ -136,13 +136,13 @@ impl Shell {
 }
 
 #[test]
-fn users_share_a_home_unless_the_server_separates_them() {
+fn each_user_has_a_home_unless_the_server_shares_one() {
     let site = Site::with("", &[]);
     site.store_personal_keys();
     for (server, flags, is_shared) in [
-        ("shared", "", true),
-        ("separate", "--home-per-user", false),
-        ("personal", "--env=KEY:own:key", false),
+        ("shared", "--shared-home", true),
+        ("separate", "", false),
+        ("personal", "--shared-home --env=KEY:own:key", false),
     ] {
         site.add(server, flags);
         let (ann, ben) = (site.shell(server, "ann"), site.shell(server, "ben"));
@@ -150,18 +150,16 @@ fn users_share_a_home_unless_the_server_separates_them() {
         let wanted = if is_shared { "private" } else { "failed" };
         assert_eq!(ben.run("cat ~/note"), wanted, "{server}");
         assert_eq!(ben.read(note.as_ref()), wanted, "{server}");
-        let warning = format!("the 2 users of server `{server}` share one home");
-        assert_eq!(stdout(&site.run("doctor")).contains(&warning), is_shared, "{server}");
     }
-    assert_has(&site.add("later", ""), "all users of server `later` share one home");
 }
 
 #[test]
-fn a_home_follows_its_user_and_is_deleted_with_the_user_or_the_server() {
+fn a_home_follows_its_user_and_outlives_the_user_or_the_server_if_it_has_files() {
     let site = Site::with("", &[]);
     site.add("notes", "--home-per-user");
     let (ann, ben) = (site.shell("notes", "ann"), site.shell("notes", "ben"));
     let [of_ann, of_ben] = [&ann, &ben].map(|it| PathBuf::from(it.run("echo $HOME")));
+    ann.run("echo the only copy >note");
     site.must("user rename ben benjamin");
     assert_eq!(Path::new(&ben.run("echo $HOME")), of_ben);
     site.must("user remove ann");
@@ -170,6 +168,10 @@ fn a_home_follows_its_user_and_is_deleted_with_the_user_or_the_server() {
     site.must("grant revoke ben-notes");
     site.must("server remove notes");
     eventually(|| (!of_ben.parent().unwrap().exists()).then_some(()));
+    let kept = fs::read_dir(site.node.dir.join("programs/kept")).unwrap();
+    let notes = kept.map(|home| fs::read_to_string(home.unwrap().path().join("note")).unwrap());
+    assert_eq!(Vec::from_iter(notes), ["the only copy\n"]);
+    assert_has(&stderr(&site.run("doctor")), "programs/kept");
 }
 
 #[test]
@@ -181,7 +183,7 @@ fn a_secret_file_stays_hidden_when_it_is_replaced_and_its_neighbours_stay_readab
         &files,
     );
     site.add("other", "--env=TOKEN:file:@/work/keys/token");
-    site.add("files", "--write=@/work");
+    site.add("files", "--write=@/work --read=any");
     let shell = site.shell("files", "ann");
     assert_eq!(shell.read(&site.path("etc/proxy")), "failed");
     assert_eq!(shell.read(&site.path("etc/plain")), "plain");
@@ -235,16 +237,18 @@ fn observed_hosts_are_recorded_and_only_listed_ones_are_reached_afterwards() {
     });
     let site = Site::with("", &[("keys/token", "Secret-0123456789")]);
     let flags = format!("--network=localhost:{port} --env=KEY:file:@/keys/token");
-    site.add("api", &format!("{flags} --network=observe --private-network=127.0.0.0/8"));
+    site.add("api", &format!("{flags} --network=observe"));
     let dial = |host: &str| format!("cat </dev/tcp/{host}/{port}");
     assert_eq!(site.shell("api", "ann").run(&dial("localhost")), "welcome");
     site.wait_for_connection(&format!("ann localhost:{port} observed"));
 
-    site.must(&format!("server set api {flags} --without=private-network"));
+    site.add("closed", "");
+    assert_eq!(site.shell("closed", "ann").run(&dial("localhost")), "failed");
+
+    site.must(&format!("server set api {flags}"));
     let shell = site.shell("api", "ben");
-    assert_eq!(shell.run(&dial("localhost")), "failed");
+    assert_eq!(shell.run(&dial("localhost")), "welcome");
     assert_eq!(shell.run(&dial("$KEY.other.test")), "failed");
-    site.wait_for_connection(&format!("ben localhost:{port} private_address"));
     site.wait_for_connection("ben ?.other.test:- not_listed");
 }
 
@@ -270,8 +274,8 @@ fn a_strict_node_runs_no_server_without_limits() {
     assert_has(&stdout(&site.run("doctor")), "requires limits for all stdio servers");
     let observing = site.run("server add new --stdio --network=observe --read=none -- true");
     assert_ne!(code(&observing), 0);
-    assert_has(&stderr(&observing), "add `--network` with hosts or `none`, `--home-per-user`");
-    site.must("server set open --network=none --read=none --home-per-user");
+    assert_has(&stderr(&observing), "use `--network` with hosts or `none`");
+    site.must("server set open --network=none");
     assert_eq!(site.shell("open", "ann").run("echo runs"), "runs");
 }
 

@@ -75,7 +75,7 @@ fn broken_answers() -> Vec<([&'static str; 4], MockAction)> {
         ([what, "upstream_down", "reply_cut", "closed the connection before its response"], act)
     };
     let late = |what, act| {
-        ([what, "timeout", "deadlines.call", "within 400ms (`timeouts.call`)"], act)
+        ([what, "timeout", "deadlines.call", "within 400ms (the server's `--timeout`"], act)
     };
     let switch = b"HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n".to_vec();
     let ssh = b"SSH-2.0-OpenSSH_9.9\r\n\r\n".to_vec();
@@ -192,7 +192,7 @@ fn unreadable_lists() -> Vec<(Vec<u8>, &'static str)> {
         (
             json(&list)[..100].to_vec(),
             "the server timed out: no response or progress notification within 400ms \
-             (`timeouts.call`)",
+             (the server's `--timeout`, or else `timeouts.call`)",
         ),
         (events(": nothing\n\n"), "the server ended without sending a response"),
         (

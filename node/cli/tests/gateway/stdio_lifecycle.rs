@@ -1,26 +1,20 @@
 //! When stdio processes start and stop, and what clients and operators learn of it.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::net::TcpStream;
+use std::io::BufRead as _;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use tollbook_kit::http::{self, META, Message};
-use tollbook_kit::{Node, assert_has, eventually, repository, stderr, stdout, tollbook};
+use tollbook_kit::http::{self, META};
+use tollbook_kit::{Node, assert_has, eventually, repository, stdout, tollbook};
+
+use crate::db_session::{DbSession, grant};
 
 const STDIO: &str = "\n[stdio]\nmode = \"confined\"\n";
 const RESTART: &str = "/result/_meta/tollbook~1restart";
 
-/// A client of the legacy era.
-struct Session {
-    path: &'static str,
-    headers: String,
-    hello: Value,
-}
-
-/// Adds the server `db` and the policy `all`, and returns the warnings.
-fn add_server(node: &Node, flags: &[&str], argument: &str) -> String {
+/// Adds the server `db` and the policy `all`.
+fn add_server(node: &Node, flags: &[&str], argument: &str) {
     let policy = node.dir.with_file_name("all.json");
     fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();
     node.json(&["policy", "apply", "all", policy.to_str().unwrap()]);
@@ -29,19 +23,12 @@ fn add_server(node: &Node, flags: &[&str], argument: &str) -> String {
     add.args(["server", "add", "db", "--stdio", "--on-change=note", "--dir"]).arg(&node.dir);
     let added = add.args(flags).args(["--", "sh"]).arg(script).arg(argument).output().unwrap();
     assert!(added.status.success(), "{added:?}");
-    stderr(&added)
 }
 
 fn start(settings: &str, flags: &[&str]) -> Node {
     let node = Node::with(&format!("{STDIO}{settings}\n"));
     add_server(&node, flags, "");
     node
-}
-
-fn grant(node: &Node, user: &str) -> String {
-    let made =
-        node.json(&["grant", "create", user, "--owner", user, "--server=db", "--policy=all"]);
-    made["token"].as_str().unwrap().to_owned()
 }
 
 fn processes(node: &Node) -> usize {
@@ -54,59 +41,12 @@ fn records(node: &Node, kind: &str) -> String {
     stdout(&node.run(&["audit", "search", "--kind", kind, "--output", "jsonl"]))
 }
 
-impl Session {
-    fn open(node: &Node, path: &'static str, token: &str) -> Self {
-        let mut session = Self { path, headers: http::mcp_headers(token), hello: Value::Null };
-        let client = json!({"name": "test", "version": "1"});
-        let params =
-            json!({"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": client});
-        let response = session.ask(node, "initialize", &params);
-        if let Some(id) = response.find_header("mcp-session-id") {
-            session.headers += &format!("Mcp-Session-Id: {id}\r\n");
-        }
-        Self { hello: response.json(), ..session }
-    }
-
-    fn of(node: &Node, user: &str) -> Self {
-        Self::open(node, "/mcp/db/", &grant(node, user))
-    }
-
-    fn ask(&self, node: &Node, method: &str, params: &Value) -> Message {
-        let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
-        let url = node.address("data") + self.path;
-        // A node that has just started may not have a quorum yet.
-        eventually(|| {
-            let response = http::send("POST", &url, &self.headers, &body.to_string());
-            (!response.body.contains("-31003")).then_some(response)
-        })
-    }
-
-    fn call(&self, node: &Node, tool: &str) -> Value {
-        let name = if self.path == "/mcp/" { format!("db_{tool}") } else { tool.to_owned() };
-        self.ask(node, "tools/call", &json!({"name": name, "arguments": {"to": "Zoe"}})).json()
-    }
-
-    /// The text of the result or of the error.
-    fn text(&self, node: &Node, tool: &str) -> String {
-        let response = self.call(node, tool);
-        let result = response["result"]["content"][0]["text"].as_str();
-        result.or_else(|| response["error"]["message"].as_str()).unwrap().to_owned()
-    }
-
-    fn listen(&self, node: &Node) -> BufReader<TcpStream> {
-        let url = node.address("data") + self.path;
-        let mut stream = BufReader::new(http::begin("GET", &url, &self.headers, ""));
-        assert_has(&(&mut stream).lines().next().unwrap().unwrap(), "200");
-        stream
-    }
-}
-
 #[test]
 fn a_listener_gives_up_its_process_and_keeps_its_stream() {
     let node = start("processes = 1", &[]);
-    let editor = Session::of(&node, "ann");
+    let editor = DbSession::of(&node, "ann");
     let stream = editor.listen(&node);
-    let other = Session::of(&node, "bob");
+    let other = DbSession::of(&node, "bob");
     assert_eq!(other.text(&node, "use_database"), "scratch");
     assert_eq!(editor.ask(&node, "ping", &json!({})).json()["result"], json!({}));
     assert_eq!(other.text(&node, "where"), "scratch", "a ping takes no process");
@@ -126,7 +66,7 @@ fn a_listener_gives_up_its_process_and_keeps_its_stream() {
 #[test]
 fn a_stateless_server_is_stopped_under_a_listener() {
     let node = start("idle = \"1s\"", &["--stateless"]);
-    let editor = Session::of(&node, "ann");
+    let editor = DbSession::of(&node, "ann");
     let _stream = editor.listen(&node);
     assert_eq!(editor.text(&node, "where"), "main");
     eventually(|| (processes(&node) == 0).then_some(()));
@@ -134,12 +74,10 @@ fn a_stateless_server_is_stopped_under_a_listener() {
 }
 
 #[test]
-fn a_stateful_server_refuses_one_call_after_every_kind_of_restart() {
-    let mut node = Node::with(STDIO);
-    assert_has(&add_server(&node, &[], ""), "server set db --stateful");
-    node.json(&["server", "set", "db", "--stateful"]);
+fn a_server_refuses_one_call_after_every_kind_of_restart() {
+    let mut node = start("", &[]);
     let token = grant(&node, "ann");
-    let sessions = ["/mcp/db/", "/mcp/"].map(|path| Session::open(&node, path, &token));
+    let sessions = ["/mcp/db/", "/mcp/"].map(|path| DbSession::open(&node, path, &token));
     for reason in ["exited", "administrator", "changed", "node"] {
         for session in &sessions {
             assert_eq!(session.text(&node, "use_database"), "scratch");
@@ -154,15 +92,15 @@ fn a_stateful_server_refuses_one_call_after_every_kind_of_restart() {
             }
         }
         for session in &sessions {
-            assert_has(&session.text(&node, "where"), "lost its state; nothing was sent");
+            let refused = session.call(&node, "where");
+            assert_eq!(refused["result"]["isError"], true, "{refused}");
+            assert_has(&refused.to_string(), "[STATE LOST]");
             let note = json!({"reason": reason, "stateLost": true});
             assert_eq!(session.call(&node, "where").pointer(RESTART), Some(&note));
         }
     }
     assert_eq!(records(&node, "outcome").matches("state_lost").count(), 8);
     assert_has(&node.next_log_line("restarting the server of a session"), "db");
-    assert_eq!(node.json(&["server", "show", "db"])["state"], "stateful");
-    assert_eq!(node.json(&["server", "set", "db", "--without", "stateful"]).get("state"), None);
     let node = node.stop();
     for check in ["verify", "recheck"] {
         let checked = tollbook().args(["audit", check]).arg(&node.dir).output().unwrap();
@@ -173,7 +111,7 @@ fn a_stateful_server_refuses_one_call_after_every_kind_of_restart() {
 #[test]
 fn log_lines_and_broken_responses_cost_neither_a_result_nor_the_process() {
     let node = start("[limits]\nreply_bytes = \"1MiB\"", &[]);
-    let session = Session::of(&node, "ann");
+    let session = DbSession::of(&node, "ann");
     session.call(&node, "use_database");
     assert_eq!(session.text(&node, "logs"), "paid");
     assert_has(&session.text(&node, "latin"), "may have run");
@@ -183,10 +121,11 @@ fn log_lines_and_broken_responses_cost_neither_a_result_nor_the_process() {
 
 #[test]
 fn a_hung_process_is_replaced() {
-    let mut node = start("[timeouts]\ncall = \"4s\"", &[]);
-    let session = Session::of(&node, "ann");
+    let mut node = start("", &["--timeout=4s"]);
+    let session = DbSession::of(&node, "ann");
     assert_has(&session.text(&node, "hangs"), "may have run");
     node.next_log_line("stopped responding");
+    assert_has(&session.text(&node, "where"), "[STATE LOST]");
     assert_eq!(session.call(&node, "where").pointer(RESTART).unwrap()["reason"], "hung");
 }
 
@@ -205,7 +144,7 @@ fn a_probe_of_an_older_server_leaves_no_process_and_no_backoff() {
             assert_has(&response.body, "send `initialize`");
         }
         eventually(|| (processes(&node) == 0).then_some(()));
-        assert_eq!(Session::open(&node, "/mcp/db/", &token).text(&node, "where"), "main");
+        assert_eq!(DbSession::open(&node, "/mcp/db/", &token).text(&node, "where"), "main");
         assert_eq!(node.json(&["server", "show", "db"]).get("exits"), None);
     }
 }
@@ -233,11 +172,11 @@ fn an_exit_on_any_node_explains_itself_to_those_who_may_read_it() {
     };
 
     // One user's failed start does not pause another's.
-    assert!(Session::of(second, "bob").hello.get("error").is_some());
+    assert!(DbSession::of(second, "bob").hello.get("error").is_some());
     assert_has(&shown_with("exited with code 3"), "| the key *** has expired\n  | stdout: renew [");
     let of_reader = http::send("GET", &url("exits"), &role("reader"), "");
     assert!(of_reader.body.contains("code 3") && !of_reader.body.contains("expired"));
-    let session = Session::of(second, "ann");
+    let session = DbSession::of(second, "ann");
     assert_has(&session.text(second, "crashes"), "may have run");
 
     assert!(!shown_with("exited with code 7").contains("Zoe"));
@@ -250,10 +189,62 @@ fn an_exit_on_any_node_explains_itself_to_those_who_may_read_it() {
     assert!(logged.contains("db") && !logged.contains('\x1b'), "{logged}");
     assert_has(&logged, exit["calls"][0].as_str().unwrap());
 
+    assert_has(&session.text(second, "use_database"), "[STATE LOST]");
     assert_eq!(session.text(second, "use_database"), "scratch");
     assert_eq!(first.json(&["server", "restart", "db"])["ended"], 1);
+    assert_has(&session.text(second, "where"), "[STATE LOST]");
     assert_eq!(session.text(second, "where"), "main");
     assert_has(&records(first, "admin"), "process_restart");
     third.kill();
     assert_eq!(first.run(&["server", "restart", "db"]).status.code(), Some(75));
+}
+
+#[test]
+fn a_session_that_has_called_nothing_loses_nothing_with_its_node() {
+    let mut node = start("", &[]);
+    let token = grant(&node, "ann");
+    let sessions = ["/mcp/db/", "/mcp/"].map(|path| DbSession::open(&node, path, &token));
+    node = node.stop();
+    node.restart();
+    for session in &sessions {
+        assert_eq!(session.text(&node, "where"), "main");
+    }
+}
+
+#[test]
+fn an_answer_reaches_the_process_that_asked_through_any_node_or_is_refused() {
+    let builder = Node::builder().settings(STDIO);
+    let nodes = builder.cluster(builder.start(), 3);
+    let policy = nodes[0].dir.with_file_name("all.json");
+    fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();
+    nodes[0].json(&["policy", "apply", "all", policy.to_str().unwrap()]);
+    let script = repository("node/cli/tests/gateway/data/asking-server.sh");
+    let mut add = tollbook();
+    add.args(["server", "add", "db", "--stdio", "--dir"]).arg(&nodes[0].dir);
+    assert!(add.args(["--", "sh"]).arg(script).status().unwrap().success());
+    let token = grant(&nodes[0], "ann");
+    for (path, tool) in [("/mcp/db/", "pay"), ("/mcp/", "db_pay")] {
+        let call = |node: &Node, state: &serde_json::Value| {
+            let state =
+                if state.is_null() { String::new() } else { format!(r#""requestState":{state},"#) };
+            let params = format!(r#"{{"name":"{tool}",{state}{META}}}"#);
+            let body =
+                format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
+            let url = node.address("data") + path;
+            eventually(|| {
+                let response = http::send("POST", &url, &http::call_headers(&token, tool), &body);
+                let is_later =
+                    ["-31003", "since your last call"].map(|it| response.body.contains(it));
+                (is_later == [false; 2]).then(|| response.json())
+            })
+        };
+        let ask = || call(&nodes[0], &json!(null))["result"]["requestState"].take();
+        for other in &nodes {
+            assert_eq!(call(other, &ask())["result"]["content"][0]["text"], "paid", "{path}");
+        }
+        assert_has(&call(&nodes[1], &json!("forged")).to_string(), "was not issued");
+        let state = ask();
+        nodes[0].json(&["server", "restart", "db"]);
+        assert_has(&call(&nodes[1], &state).to_string(), "asked for this input");
+    }
 }

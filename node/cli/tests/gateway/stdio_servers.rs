@@ -58,6 +58,8 @@ impl Gateway {
             "script",
             "--on-change=note",
             "--stdio",
+            // The node's files must stay hidden even then.
+            "--read=any",
             "--env",
             "KEY: env:HOME",
         ];
@@ -327,6 +329,7 @@ fn a_lock_stops_stdio_processes_unless_it_names_a_tool() {
     for lock in gateway.node.json(&["lock", "list"]).as_array().unwrap() {
         gateway.node.json(&["lock", "remove", lock["id"].as_str().unwrap()]);
     }
+    assert!(client.text("forks").starts_with("[STATE LOST]"));
     assert_eq!(client.text("forks"), "forked");
 }
 
@@ -337,10 +340,11 @@ fn a_stdio_servers_crash_is_reported_and_recorded() {
     for tool in ["dies", "eats"] {
         let answer = client.call(tool);
         assert_eq!(answer["error"]["code"], -31_007, "{tool}: {answer}");
+        assert!(client.text("say").starts_with("[STATE LOST]"));
         // The next call reaches a new process, which the gateway has initialized.
         assert_eq!(client.text("say"), "hello", "after `{tool}`");
     }
-    assert_eq!(gateway.outcomes(), ["upstream_down", "ok", "upstream_down", "ok"]);
+    assert_eq!(gateway.outcomes(), ["upstream_down", "not_sent", "ok"].repeat(2));
     client.leave();
     verified(gateway.node);
 }

@@ -296,7 +296,7 @@ fn approvals(
 
 fn quarantined_tools(state: &State, after: Micros) -> Vec<(String, ByTime<String>)> {
     let servers = state.servers().filter_map(|server| {
-        let tools = state.tools_of(server.id);
+        let tools = state.pins_of(server.id);
         let tools = tools.map(|tool| (tool.changed.unwrap_or(tool.first_seen), tool));
         let tools = tools.filter(|(time, tool)| after < *time && state.is_quarantined(tool));
         let tools = ByTime::new(tools.map(|(time, tool)| (time, String::from(&*tool.name))));

@@ -26,7 +26,7 @@ use http::StatusCode;
 
 use tollbook_mcp::edit::{self, JsonEdits};
 use tollbook_mcp::headers::METHOD_NOT_FOUND;
-use tollbook_mcp::methods::{LISTEN, TOOLS_CALL, TOOLS_LIST};
+use tollbook_mcp::methods::{LISTEN, SKILLS_GET, SKILLS_LIST, TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{Era, MalformedKind, Message, MessageHead, reply};
 
 pub(crate) use self::client::{AggregateClient, Rewritten};
@@ -116,6 +116,11 @@ async fn request(
         "logging/setLevel" => handshake::set_level(client, message).await,
         TOOLS_LIST => tools::list(client, message).await,
         LISTEN if client.era() == Era::Modern => stream::listen(client, message, answer).await,
+        // A manifest names its files by URIs, which this endpoint would have to rewrite.
+        SKILLS_GET | SKILLS_LIST => Err(Refusal::UnknownName {
+            code: METHOD_NOT_FOUND,
+            text: "skills are available only at a server's own endpoint, `/mcp/NAME/`".to_owned(),
+        }),
         _ => return evaluated(client, method, message, answer).await,
     };
     own.map(Rewritten::Reply)

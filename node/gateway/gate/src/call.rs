@@ -28,7 +28,7 @@ use crate::answer::timing::CallTiming;
 use crate::readers::Readers;
 use crate::sessions::hello::ClientHello;
 use crate::sessions::resumable::ResumableCall;
-use crate::sessions::session::Session;
+use crate::sessions::session::{MergedCaller, Session};
 
 /// How the pipeline handles a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,8 @@ pub(crate) struct Call {
     pub(crate) unsendable: Option<Box<Refusal>>,
     /// Keeps the process of the call's session running until the call is sent.
     pub(crate) claim: Option<Box<SessionGuard>>,
+    /// Set if the gateway has opened the call's session for a client of `/mcp/`.
+    pub(crate) merged: Option<Box<MergedCaller>>,
     /// Set if its client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
     /// Set if the response reports how long the call's steps took.
@@ -147,6 +149,7 @@ impl Call {
             keeps_status: false,
             unsendable: None,
             claim: None,
+            merged: None,
             receipt: None,
             timing: None,
             hook: None,
@@ -299,7 +302,7 @@ impl Call {
     /// The hashes of the server-issued task IDs and request states that the message presents.
     pub(crate) fn handles(&self) -> Vec<Handle> {
         let handles = self.message().into_iter().flat_map(Message::handles);
-        handles.map(|text| handle(&text)).collect()
+        handles.map(|text| Handle::of(&text)).collect()
     }
 
     /// If the call supplies input that the server requested, the handle of the call that it
@@ -383,15 +386,7 @@ pub(crate) fn again(message: &Message) -> Handle {
     let name = tool.as_ref().map_or("", |tool| &*tool.name);
     let arguments = tool.as_ref().and_then(|tool| tool.arguments);
     let arguments = arguments.map_or("", |arguments| arguments.raw());
-    handle(&format!("{method}\0{name}\0{arguments}"))
-}
-
-/// Hashes a server-issued value, such as a task ID, into the form that the state stores.
-pub(crate) fn handle(text: &str) -> Handle {
-    let digest = sha256(&[b"tollbook handle v1\0", text.as_bytes()]);
-    let mut hash = [0; 16];
-    hash.copy_from_slice(digest.split_at(16).0);
-    Handle(hash)
+    Handle::of(&format!("{method}\0{name}\0{arguments}"))
 }
 
 /// The data needed to respond to a message. The ID of a response is the server's, so it is left

@@ -6,6 +6,7 @@ mod exchange;
 mod list_changed;
 mod listen;
 mod listing;
+mod pinned;
 mod reopen;
 mod results;
 mod resume;
@@ -14,6 +15,7 @@ mod stream;
 mod tasks;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -42,6 +44,7 @@ use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
+use crate::pinned_content::PinnedContent;
 use crate::record::ledger::{Admitted, CallOutcome};
 use crate::sessions::hello::ClientHello;
 use crate::sessions::resumable::ResumableCall;
@@ -98,7 +101,12 @@ pub(crate) async fn forward(
     exchange.is_of_call = true;
     // A response is inspected as received, and gets its position and commitment afterwards.
     match &admitted.inspector {
-        Some(inspector) => exchange.inspector = Some(Arc::clone(inspector)),
+        Some(inspector) => {
+            if let Some(PinnedContent::SkillFile { .. }) = exchange.sent.pinned.as_deref() {
+                inspector.must_be_exact.store(true, Ordering::Relaxed);
+            }
+            exchange.inspector = Some(Arc::clone(inspector));
+        }
         None => {
             exchange.position = admitted.position().map(Box::new);
             exchange.committer = admitted.committer();
@@ -117,8 +125,9 @@ pub(crate) async fn forward(
             (in_stream(answer, classified), bytes)
         }
         Ok(ReceivedResponse::Stream { head, body }) => {
-            // A client that does not accept events cannot resume a stream.
-            if exchange.forms() != AcceptedFormats::Json {
+            // A client that does not accept events cannot resume a stream. A skill is not resumed,
+            // because only this exchange compares it with its pin.
+            if exchange.forms() != AcceptedFormats::Json && exchange.sent.pinned.is_none() {
                 exchange.owe(admitted, began);
             }
             let (ending, bytes) = follow(&exchange, head, body, answer).await;

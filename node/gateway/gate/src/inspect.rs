@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::mem;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 const REDACTED_NOTICE: &str = "[RESULT REDACTED] The gateway removed text from this result, so it \
     is not the original. Do not write it back over its source, and do not use a redaction mark as \
     a value.";
+const NOT_EXACT: &str = "A rule would change this file, and a skill must match its manifest.";
 const NOT_WRAPPED: &str = "The response could not be marked as data.";
 
 thread_local! {
@@ -70,6 +71,8 @@ pub(crate) struct Inspector {
     asker: RequesterInfo,
     /// If true, a blocked response becomes a tool result rather than a JSON-RPC error.
     pub(crate) answers_tool: bool,
+    /// If true, a response that would be changed is blocked, as a skill's file with a digest is.
+    pub(crate) must_be_exact: AtomicBool,
     /// If true, admission adds 1 to each label's counter, as it does for a call that asks for data.
     pub(crate) is_prepaid: bool,
     /// Bytes of text in the call's events so far, if a `size` rule limits them.
@@ -104,6 +107,7 @@ impl Inspector {
             labels,
             asker,
             answers_tool: false,
+            must_be_exact: AtomicBool::new(false),
             is_prepaid: true,
             event_bytes: AtomicU64::new(0),
             marker_id: inspection.wraps().then(OnceLock::new),
@@ -208,6 +212,10 @@ impl Inspector {
     /// original, and whether anything was redacted or blocked.
     pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
         let (mut delivery, place) = self.evaluate(came, None).await;
+        let is_changed = self.wraps() || matches!(delivery, Delivery::Redacted(_));
+        if is_changed && self.must_be_exact.load(Ordering::Relaxed) {
+            delivery = Delivery::Withheld(NOT_EXACT.to_owned());
+        }
         let wrapped = self.wraps().then(|| self.wrap_or_block(came, &mut delivery)).flatten();
         if let Some((trusted, tool)) = self.trusted.as_ref().zip(self.tool.as_ref()) {
             *trusted.lock() =

@@ -1,14 +1,15 @@
 //! Compares a server's tool list with its stored inventory, and records the differences.
 
 mod findings;
+pub(crate) mod texts;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use tollbook_mcp::list::ListEntry;
 use tollbook_state::command::{
-    Account, Definition, GrantId, ListCaller, Listing, ServerId, TOOL_CONTROL, TOOL_VARIANTS,
-    ToolCommand,
+    Account, Definition, GrantId, ListCaller, ListScope, Listing, RELEASE_2_0, ServerId,
+    TOOL_CONTROL, TOOL_VARIANTS, ToolCommand, is_text_name,
 };
 use tollbook_state::{CommandResult, State, ToolState, limits};
 use tollbook_upstream::routes::Route;
@@ -36,6 +37,8 @@ impl PageExtent {
 pub struct Difference<'t> {
     listing: Listing,
     caller: Option<ListCaller>,
+    /// Set if the list is one user's own.
+    scope: Option<ListScope>,
     changed: Vec<&'t ListedTool>,
     state: Box<State>,
 }
@@ -51,17 +54,23 @@ impl<'t> Difference<'t> {
         grant: Option<GrantId>,
     ) -> Option<Self> {
         let caller = grant.and_then(|grant| caller(state, server, grant));
+        let is_personal = is_personal(state, server);
+        let scope = if is_personal && state.version() >= RELEASE_2_0 {
+            grant.and_then(|id| state.grant(&id)).map(|grant| state.personal_scope(grant))
+        } else {
+            None
+        };
         let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
         // Another caller may still get the tool, so keep it for review while there is room.
         let new = names.iter().filter(|name| state.tool(server, name).is_none());
-        let is_full = state.tools_of(server).count() + new.count() > limits::TOOLS;
+        let is_full = state.pins_of(server).count() + new.count() > limits::TOOLS;
         let droppable = state.tools_of(server).filter(|tool| {
             tool.accepted.is_none() && (is_full || tool.is_review_over(state.now()))
         });
         let gone = droppable
             .filter(|tool| extent.is_first && extent.is_last && !names.contains(&*tool.name));
         let gone: Vec<String> = gone.map(|tool| tool.name.clone()).collect();
-        let mut room = state.tools_of(server).count() - gone.len()..limits::TOOLS;
+        let mut room = state.pins_of(server).count() - gone.len()..limits::TOOLS;
         let changed = page.iter().filter(|tool| {
             tool.name.len() <= limits::TOOL_NAME_BYTES
                 && (!state.is_listing_unchanged(server, &tool.name, &tool.hash, caller.as_ref())
@@ -76,16 +85,18 @@ impl<'t> Difference<'t> {
         let changed: Vec<_> = changed.take(limits::TOOLS).collect();
         let is_same = changed.is_empty()
             && gone.is_empty()
-            && !state.inventory(server).is_in_first_list(state.now());
+            && !state.inventory(server).is_in_first_list(state.now())
+            && !scope.is_some_and(|scope| state.is_first_list(server, scope));
         (!is_same && state.version() >= TOOL_CONTROL).then(|| Self {
             listing: Listing {
                 server,
                 tools: Vec::new(),
                 gone,
                 is_last: extent.is_last,
-                is_personal: is_personal(state, server),
+                is_personal: is_personal && state.version() < RELEASE_2_0,
             },
             caller,
+            scope,
             changed,
             state: Box::new(state.clone()),
         })
@@ -97,9 +108,10 @@ impl<'t> Difference<'t> {
             let examiner = Examiner::new(&self.state, self.listing.server);
             self.listing.tools = examiner.examine_all(&self.changed);
         }
-        match self.caller {
-            Some(caller) => ToolCommand::ListedTo(self.listing, caller),
-            None => ToolCommand::Listed(self.listing),
+        match (self.scope, self.caller) {
+            (Some(scope), caller) => ToolCommand::ListedIn(scope, self.listing, caller),
+            (None, Some(caller)) => ToolCommand::ListedTo(self.listing, caller),
+            (None, None) => ToolCommand::Listed(self.listing),
         }
     }
 }
@@ -151,7 +163,10 @@ pub(crate) async fn compare(
     let read = move || {
         let mut key = PreparedKey::default();
         definitions.iter().for_each(|definition| key.add(0, definition.as_bytes()));
-        let read = || definitions.into_iter().filter_map(ListedTool::read).collect();
+        let read = || {
+            let tools = definitions.into_iter().filter_map(ListedTool::read);
+            tools.filter(|tool| !is_text_name(&tool.name)).collect()
+        };
         Vec::clone(&prepared.definitions.get_or_prepare(&key, now, read))
     };
     let (mut page, has_changed) = record(gateway, (server, grant, has_apps), read, extent).await?;

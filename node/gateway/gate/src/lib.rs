@@ -33,6 +33,7 @@ pub mod outage_check;
 pub mod outages;
 mod own_requests;
 pub mod payload;
+mod pinned_content;
 mod read;
 mod readers;
 mod record;

@@ -95,7 +95,7 @@ async fn end_stdio(gateway: Arc<Gateway>) {
     }
 }
 
-/// Deletes the homes and packages whose server, user or grant is gone.
+/// Clears away the homes and packages whose server, user or grant is gone.
 async fn remove_stdio_folders(gateway: Arc<Gateway>) {
     let mut unneeded = BTreeSet::new();
     while !gateway.health.stops_within(stdio::IDLE_CHECK_EVERY).await {

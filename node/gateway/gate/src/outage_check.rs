@@ -89,6 +89,7 @@ fn outage_of(error: &NotSent) -> Option<ServerOutage> {
         }
         NotSent::Stdio(
             StdioFailure::Ended
+            | StdioFailure::HandleGone { .. }
             | StdioFailure::StateLost
             | StdioFailure::Full(ProcessLimit::Grant(_) | ProcessLimit::Requests(_)),
         ) => return None,

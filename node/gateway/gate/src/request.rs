@@ -8,6 +8,7 @@ mod enter;
 mod hold;
 mod hook;
 mod list;
+mod lost_state;
 mod session;
 mod stream;
 
@@ -35,7 +36,7 @@ use crate::issuers::JwtRejection;
 use crate::limits::Share;
 use crate::read::{self, Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
-use crate::session_routing::{self, pass_on, whose};
+use crate::session_routing::{self, issuer, pass_on, whose};
 use crate::trace::OpenTrace;
 use crate::{boxed, client_tokens, outage_check};
 
@@ -53,9 +54,15 @@ pub(crate) async fn handle(
         return Box::pin(hook::handle(gateway, &grant, client, *inbound, answer)).await;
     }
     if let Some(other) = whose(gateway, &grant, &inbound).await {
-        return Box::pin(pass_on(gateway, &grant, other, *inbound, answer)).await;
+        return Box::pin(pass_on(gateway, &grant, other, *inbound, None, answer)).await;
     }
-    let reply = match read::read(gateway, &grant, &mut inbound).await {
+    let received = read::read(gateway, &grant, &mut inbound).await;
+    if let Ok(Received::Call(call)) = &received
+        && let Some(other) = issuer(gateway, &grant, &inbound, call).await
+    {
+        return Box::pin(pass_on(gateway, &grant, other, *inbound, Some(call), answer)).await;
+    }
+    let reply = match received {
         Ok(received) if inbound.aggregate.is_some() => {
             enter::rewrite(gateway, grant, received, &mut inbound, &mut answer).await
         }
@@ -229,7 +236,7 @@ async fn run(
     gateway: &Arc<Gateway>,
     grant: &Grant,
     admitted: Admitted,
-    call: Call,
+    mut call: Call,
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     if let Some(hook) = &call.hook {
@@ -237,6 +244,9 @@ async fn run(
     }
     if call.kind() == CallKind::Listen {
         return Box::pin(stream::run(gateway, grant, admitted, call, answer)).await;
+    }
+    if let Err(refusal) = lost_state::check(gateway, grant, &call).await {
+        call.unsendable = Some(Box::new(refusal));
     }
     let mut ended = forward::forward(gateway, grant, &admitted, call, answer).await;
     CallTiming::end(answer.timing.as_deref(), CallStep::Server);

@@ -1,8 +1,10 @@
 //! Routes requests to the node that owns their session; a client may send them to any node.
 //!
-//! A session at `/mcp/` or with a stdio server stays on one node until that node is lost, and
-//! a resumed stream must reach the
-//! node that handled the call. Such requests are forwarded whole over the peer connections, and the
+//! A session at `/mcp/` or with a stdio server stays on one node until that node is lost. A task ID
+//! or request state must reach the stdio process that issued it, and a resumed stream must reach
+//! the node that handled the call.
+//!
+//! Such requests are forwarded whole over the peer connections, and the
 //! owner evaluates, records and responds to them as if it had received them directly. A client's
 //! response to a server request goes to the server from any node, once the node that relayed the
 //! request confirms it. A cancellation goes to all nodes, since any may hold the call for approval.
@@ -31,14 +33,14 @@ use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Message, Version};
 use tollbook_raft::{Channel, NodeId, PeerRequestHandler};
 use tollbook_state::State;
-use tollbook_state::command::{CLIENT_VIEWS, GrantId, ServerId};
+use tollbook_state::command::{CLIENT_VIEWS, GrantId, Handle, ServerId};
 use tollbook_upstream::headers::{LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
 use crate::gateway::Gateway;
-use crate::grants::Grant;
+use crate::grants::{self, Grant};
 use crate::inbound::{Inbound, SESSION_ID};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
@@ -76,6 +78,8 @@ enum OwnerQuestion {
     Holds,
     /// The client has cancelled this call, which may be waiting for approval on the node.
     Cancelled,
+    /// Has one of the node's processes issued the handle in `session` to this grant?
+    Issued,
 }
 
 /// Hop-by-hop headers, which are not forwarded.
@@ -97,6 +101,42 @@ enum RoutingTarget {
 pub(crate) async fn whose(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<u32> {
     let sought = sought(gateway, grant, inbound)?;
     find(gateway, sought).await
+}
+
+/// The other node whose process has issued the task ID or request state of a call. In the legacy
+/// era, the session has led the call there already.
+pub(crate) async fn issuer(
+    gateway: &Gateway,
+    grant: &Grant,
+    inbound: &Inbound,
+    call: &Call,
+) -> Option<u32> {
+    if call.wire().era == Era::Legacy || inbound.source.is_none() {
+        return None;
+    }
+    let handle = *call.handles().first()?;
+    let has_processes = match inbound.aggregate {
+        Some(_) => {
+            let parts = grants::parts(&gateway.replica, grant).ok()?;
+            parts.iter().any(|part| part.grant.is_served_here())
+        }
+        None => grant.is_served_here(),
+    };
+    if !has_processes || has_issued(gateway, grant.id, handle) {
+        return None;
+    }
+    let key = RequestKey { grant: grant.id, session: handle.0, id: Vec::new() };
+    let node = Box::pin(who_knows(gateway, OwnerQuestion::Issued, &key)).await?;
+    u32::try_from(node).ok()
+}
+
+/// Whether a process on this node has issued a handle to a grant, or to one of its parts.
+fn has_issued(gateway: &Gateway, grant: GrantId, handle: Handle) -> bool {
+    let owners = gateway.servers.issuers(handle);
+    gateway.replica.read(|state| {
+        let is_part = |part| state.parent_of(part).is_some_and(|parent| parent.id == grant);
+        owners.iter().any(|owner| owner.grant == grant || is_part(&owner.grant))
+    })
 }
 
 /// Describes the node to look for, if the request is not for this node.
@@ -255,6 +295,7 @@ fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
     let is_known = match ask {
         OwnerQuestion::Asked => gateway.sessions.asked.take(&key).is_some(),
         OwnerQuestion::Owed => gateway.sessions.owed.after(&key).is_some(),
+        OwnerQuestion::Issued => has_issued(gateway, grant, Handle(session)),
         OwnerQuestion::Holds if health.check_open().and_then(|()| health.check_vote()).is_err() => {
             false
         }
@@ -268,12 +309,13 @@ fn answer(gateway: &Gateway, message: &[u8]) -> &'static [u8] {
     if is_known { KNOWN } else { b"" }
 }
 
-/// Forwards a request to its owner, and relays the response.
+/// Forwards a request to its owner, and relays the response. `read` has its body if that was read.
 pub(crate) async fn pass_on(
     gateway: &Arc<Gateway>,
     grant: &Grant,
     owner: u32,
     inbound: Inbound,
+    read: Option<&Call>,
     mut answer: ResponseSender,
 ) {
     let is_stream = inbound.method == Method::GET;
@@ -281,7 +323,7 @@ pub(crate) async fn pass_on(
     let passed = async {
         let place = Arc::clone(&gateway.places.passed_on).try_acquire_owned();
         let _place = place.map_err(|_none_free| Refusal::Busy)?;
-        let request = whole(gateway, grant, inbound, &mut asker).await?;
+        let request = whole(gateway, grant, inbound, read, &mut asker).await?;
         let response = ask(gateway, owner, request).await?;
         give(gateway, response, &mut answer).await
     };
@@ -305,17 +347,22 @@ async fn whole(
     gateway: &Gateway,
     grant: &Grant,
     mut inbound: Inbound,
+    read: Option<&Call>,
     asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
     let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
-    let body = inbound.take_body(room, gateway.deadlines().body);
-    let body = match body.await {
+    let body = match read.and_then(Call::message) {
+        Some(message) => Ok(Bytes::copy_from_slice(message.json().text().as_bytes())),
+        None => inbound.take_body(room, gateway.deadlines().body).await,
+    };
+    let body = match body {
         Ok(body) => body,
         Err(refusal) => {
             *asker = inbound.sender(&gateway.limits, &gateway.deadlines()).await;
             return Err(refusal);
         }
     };
+    asker.era = inbound.era();
     match inspect(&body) {
         ServerMessage::Request { id, .. } => asker.id = Some(id),
         ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,

@@ -1,5 +1,6 @@
 //! Node-local state of MCP sessions, beyond what their encrypted session IDs contain.
 
+pub(crate) mod callers;
 pub(crate) mod catalog;
 pub(crate) mod eras;
 pub mod handshakes;
@@ -18,8 +19,9 @@ use std::sync::atomic::AtomicBool;
 
 use tokio_util::sync::CancellationToken;
 
-use tollbook_state::command::GrantId;
+use tollbook_state::command::{GrantId, Micros};
 
+use crate::sessions::callers::Callers;
 use crate::sessions::catalog::Catalog;
 use crate::sessions::eras::ServerEras;
 use crate::sessions::handshakes::Handshakes;
@@ -60,6 +62,7 @@ pub struct Sessions {
     pub(crate) waiting: WaitingCalls,
     /// The sessions that this node has served last.
     pub(crate) held: RecentRequests<Arc<HeldSession>>,
+    pub(crate) callers: Callers,
     /// Sessions over all servers of a grant.
     pub(crate) merged: MergedSessions,
     /// The servers' lists, for those sessions and for clients without one.
@@ -72,7 +75,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    pub fn new(node: u32, key: SessionKey) -> Self {
+    pub fn new(node: u32, key: SessionKey, now: Micros) -> Self {
         let wakeups = Arc::<Wakeups>::default();
         Self {
             node,
@@ -83,6 +86,7 @@ impl Sessions {
             owed: Owed::default(),
             waiting: WaitingCalls::new(),
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),
+            callers: Callers::new(node, now),
             merged: MergedSessions::default(),
             catalog: Catalog::new(Arc::clone(&wakeups)),
             prepared_lists: Arc::default(),

@@ -18,7 +18,9 @@ use serde_json::{Value, json};
 use tollbook_base::clock::Moment;
 use tollbook_mcp::list::{self, ListReply};
 use tollbook_mcp::methods::TOOLS_LIST;
-use tollbook_mcp::{ClientCapabilities, Era, FollowedCursors, Id, Message, Version, Wire};
+use tollbook_mcp::{
+    ClientCapabilities, Era, FollowedCursors, Id, Message, Version, Wire, schema_fault,
+};
 use tollbook_state::command::{GrantId, ServerId, TOOL_CONTROL};
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 use tollbook_upstream::routes::Route;
@@ -72,7 +74,7 @@ struct ToolPoller<'g> {
 /// A server's tools, compared with its inventory.
 pub(crate) struct PolledToolList {
     pub(crate) tools: Vec<ListedTool>,
-    /// The server's response to `initialize`, or to `server/discover` if that was wanted.
+    /// The server's response to `initialize`, or to `server/discover`.
     pub(crate) greeting: Bytes,
     pub(crate) era: Era,
     pub(crate) has_sessions: bool,
@@ -172,6 +174,16 @@ pub(crate) async fn fetch(
     let compared =
         inventory::compare(gateway, (server, caller, has_apps), definitions, extent).await;
     let compared = compared.map_err(|why| stopped(why.label()))?;
+    let invalid = compared.tools.iter().find_map(|tool| {
+        Some((tool.name.escape_debug(), schema_fault(tool.definition.text(), surveyor.era)?))
+    });
+    if let Some((name, fault)) = invalid {
+        let why = format!(
+            "lists tools that MCP's schema forbids, which are left out at `/mcp/`, such as \
+             `{name}`: {fault}; update the server"
+        );
+        warn(why, true);
+    }
     if !surveyor.left_out.is_empty() {
         let quoted = surveyor.left_out.iter();
         let quoted: Vec<_> = quoted.map(|name| format!("`{}`", name.escape_debug())).collect();
@@ -395,9 +407,8 @@ impl<'g> ToolPoller<'g> {
             return Ok(serde_json::Map::new());
         }
         let params = self.enter_modern_era();
-        if self.terms.wants_greeting
-            && let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await
-        {
+        // Its instructions are pinned, also if nobody wants them yet.
+        if let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await {
             self.greeting = reply.body;
         }
         Ok(params)

@@ -11,11 +11,6 @@ const TRANSPORTS = {
   stdio: "stdio (each node runs a program)",
   hooks: "Hooks (the built-in tools of AI clients)",
 };
-const STATES = {
-  unknown: "Unknown: keep a used process while its client listens",
-  stateless: "Stateless: stop any idle process",
-  stateful: "Stateful: also refuse the first call after a restart",
-};
 const ON_CHANGE = {
   hold: "Quarantine it",
   text: "Quarantine it, unless only its wording changed",
@@ -74,24 +69,30 @@ export function serverFields(server) {
       name: "environment",
       value: asLines(stdio?.environment, "="),
     }),
-    sandboxFields(server?.sandbox),
-    choice(
-      "State between calls",
-      Object.keys(STATES),
-      { name: "state", value: server?.state ?? "unknown" },
-      STATES,
-    ),
+    sandboxFields(server),
   );
-  const pinning = choice(
-    "When a tool changes",
-    Object.keys(ON_CHANGE),
-    { name: "on_change", value: server?.on_change ?? "hold" },
-    ON_CHANGE,
+  const common = box(
+    "fields",
+    checkbox("Stateless: a lost process or session refuses no call", {
+      name: "stateless",
+      checked: server?.state === "stateless",
+    }),
+    field("Timeout of a call (optional)", {
+      name: "timeout",
+      value: server?.timeout ?? "",
+      placeholder: "5m",
+    }),
+    choice(
+      "When a tool changes",
+      Object.keys(ON_CHANGE),
+      { name: "on_change", value: server?.on_change ?? "hold" },
+      ON_CHANGE,
+    ),
   );
   /** @type {(transport: string) => void} */
   const reveal = (transport) => {
-    [pinning.hidden, local.hidden] = [transport === "hooks", transport !== "stdio"];
-    remote.hidden = pinning.hidden || !local.hidden;
+    [common.hidden, local.hidden] = [transport === "hooks", transport !== "stdio"];
+    remote.hidden = common.hidden || !local.hidden;
   };
   reveal(chosen);
   return [
@@ -107,7 +108,7 @@ export function serverFields(server) {
     ),
     remote,
     local,
-    pinning,
+    common,
   ];
 }
 
@@ -123,6 +124,13 @@ function commandOf(text, server) {
 function plainHttpOf(values, server) {
   const isChecked = !!values.plain_http;
   return isChecked === !!server?.plain_http ? undefined : isChecked;
+}
+
+/** Only a changed box is sent, so that a new server gets what the library knows of it.
+ * @type {(values: Record<string, string>, server?: Api["Server"]) => Api["ServerNew"]["state"]} */
+function stateOf({ stateless }, server) {
+  if (!!stateless === (server?.state === "stateless")) return undefined;
+  return stateless ? "stateless" : "stateful";
 }
 
 /** @type {(values: Record<string, string>, server?: Api["Server"]) => (string | undefined)[]} */
@@ -141,10 +149,12 @@ export function serverWords({ name, transport, url, secret, on_change, ...texts 
     server ? "set" : "add",
     name || "NAME",
     ...flags({ "on-change": on_change, without: server && !all.length ? flag : "" }),
+    ...flags({ timeout: texts.timeout, without: server?.timeout && !texts.timeout ? "timeout" : "" }),
+    stateOf(texts, server) === "stateless" ? "--stateless" : undefined,
+    stateOf(texts, server) === "stateful" ? "--without=stateless" : undefined,
     ...all.map((one) => `--${flag}=${one.name}: ${one.from}`),
     ...(isLocal
       ? [
-          ...(texts.state === "unknown" ? flags({ without: server?.state }) : [`--${texts.state}`]),
           ...sandboxWords(sandboxOf(texts), server?.sandbox),
           "--stdio",
           "--",
@@ -193,7 +203,6 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
     connection = {
       program: { ...server?.program, command, environment: references(texts.environment, "=") },
       sandbox: sandboxOf(texts),
-      state: /** @type {Api["ServerNew"]["state"]} */ (texts.state),
     };
   } else {
     const headers = references(texts.headers, ":").filter(
@@ -212,6 +221,8 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
   const body = {
     name,
     on_change: /** @type {Api["ServerNew"]["on_change"]} */ (on_change),
+    state: stateOf(texts, server),
+    timeout: texts.timeout,
     ...connection,
   };
   return server

@@ -65,7 +65,8 @@ export async function page({ query, me }) {
     "Signed requests": server.sign_requests && "On",
     "Plain HTTP": server.plain_http && "Allowed for credentials",
     ...sandboxFacts(server),
-    State: server.state,
+    State: server.state === "stateless" && "Stateless",
+    "Timeout of a call": server.timeout,
   });
   return [
     title(

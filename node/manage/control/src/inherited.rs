@@ -2,8 +2,9 @@
 //! `status`, `plan`, `export` and the objects' own pages all show this list.
 
 use tollbook_api::Diagnosis;
-use tollbook_state::command::{RELEASE_2_0, ReachOrigin, TeamReach, Upstream};
+use tollbook_state::command::{RELEASE_2_0, ReachOrigin, StdioReach, TeamReach, Upstream};
 use tollbook_state::{GATEWAY_ACTOR, Grant, Server, State};
+use tollbook_upstream::stdio::has_separate_homes;
 
 use crate::literal_keys;
 
@@ -64,7 +65,44 @@ pub fn of_server(name: &str, upstream: &Upstream) -> Vec<InheritedReach> {
             line: "plain_http: true".to_owned(),
         });
     }
+    let is_inherited = |reach: &StdioReach| {
+        upstream.stdio().and_then(|stdio| stdio.reach(*reach)) == Some(ReachOrigin::Inherited)
+            && (*reach != StdioReach::SharedHome || !has_separate_homes(upstream))
+    };
+    let of_sandbox = [StdioReach::AnyFile, StdioReach::AnyHost, StdioReach::SharedHome];
+    all.extend(of_sandbox.into_iter().filter(is_inherited).map(|it| of_stdio_server(name, it)));
     all
+}
+
+fn of_stdio_server(name: &str, reach: StdioReach) -> InheritedReach {
+    let [effect, narrowing, flag, line] = match reach {
+        StdioReach::AnyFile => [
+            "can read every file of the node's Unix user",
+            "limit it with `--read DIR` or `--read none`",
+            "--read any",
+            "reads: any",
+        ],
+        StdioReach::AnyHost => [
+            "can reach the whole network, with this machine's other services",
+            "limit it with `--network HOST`, `none` or `observe`",
+            "--network any",
+            "network: any",
+        ],
+        StdioReach::SharedHome => [
+            "has one home for all users",
+            "give each user an empty one with `--home-per-user`",
+            "--shared-home",
+            "shared_home: true",
+        ],
+    };
+    InheritedReach {
+        object: format!("server `{name}`"),
+        path: format!("servers.{name}.sandbox"),
+        effect,
+        narrowing,
+        command: format!("tollbook server set {name} {flag}"),
+        line: line.to_owned(),
+    }
 }
 
 /// What a grant has inherited.

@@ -31,6 +31,5 @@ mod seal_plugin;
 pub mod secret_files;
 pub mod server_processes;
 pub mod software;
-pub mod stdio_homes;
 pub mod vault;
 pub mod version;

@@ -108,7 +108,7 @@ pub struct OwnerRemoved {
     /// Tokens that are deleted here, and may still be valid at their issuers.
     #[serde(default)]
     pub not_revoked: NotRevoked,
-    /// The stdio servers with a home for each user. Each node deletes this user's homes.
+    /// The stdio servers with a home for each user. Each node sets this user's homes aside.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<String>,
     /// The index of the audit record after which none of the user's calls is admitted.

@@ -3,16 +3,16 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Whether a stdio server's process remembers anything from one call to the next.
+/// Whether a server's process or session remembers anything from one call to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum StdioState {
-    /// A process that has served a tool call is kept while its client listens.
+    /// As `stateful`, unless the library knows that a new server is stateless.
     #[default]
     Unknown,
-    /// An idle process is stopped even while its client listens.
+    /// Any process or session will do, so the loss of one refuses no call.
     Stateless,
-    /// As `unknown`, and the first tool call after a restart is refused.
+    /// If a process or session that has served a tool call is lost, the next one is refused once.
     Stateful,
 }
 

@@ -24,16 +24,19 @@ pub struct Server {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "program")]
     pub stdio: Option<StdioOptions>,
-    /// The sandbox options of a stdio server; absent: none is set.
+    /// The sandbox options of a stdio server.
     #[serde(default, skip_serializing_if = "StdioSandbox::is_unset")]
     pub sandbox: StdioSandbox,
     /// Whether each user of a stdio server has a separate home, because of `home_per_user` or of
     /// personal credentials.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate_homes: bool,
-    /// Whether a stdio server remembers anything from one call to the next.
+    /// Whether the server remembers anything from one call to the next.
     #[serde(default, skip_serializing_if = "StdioState::is_unknown")]
     pub state: StdioState,
+    /// Its own timeout for a call, such as `30s`; absent: the node's `timeouts.call`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// Whether it is a hooks server, which stands for the built-in tools of AI clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hooks: bool,
@@ -115,12 +118,15 @@ pub struct ServerNew {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "program")]
     pub stdio: Option<StdioOptions>,
-    /// All sandbox options of a stdio server. Absent: as before. Empty: none is set.
+    /// All sandbox options of a stdio server. Absent: as before. Empty: the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sandbox: Option<StdioSandbox>,
-    /// Whether a stdio server remembers anything from one call to the next. Absent: as before.
+    /// Whether the server remembers anything from one call to the next. Absent: as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StdioState>,
+    /// Its own timeout for a call, such as `30s`. Absent: as before. Empty: the node's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// Whether it is a hooks server, which has no other settings. This cannot change later.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hooks: bool,
@@ -199,9 +205,12 @@ pub struct ServerConfig {
     /// The sandbox options of a stdio server.
     #[serde(skip_serializing_if = "StdioSandbox::is_unset")]
     pub sandbox: StdioSandbox,
-    /// Whether a stdio server remembers anything from one call to the next.
+    /// Whether the server remembers anything from one call to the next.
     #[serde(skip_serializing_if = "StdioState::is_unknown")]
     pub state: StdioState,
+    /// The server's own timeout for a call, such as `30s`, in place of the node's `timeouts.call`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// Whether it is a hooks server, which stands for the built-in tools of AI clients and has no
     /// other settings.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

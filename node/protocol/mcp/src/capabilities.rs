@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 const APPS: &str = "io.modelcontextprotocol/ui";
 const TASKS: &str = "io.modelcontextprotocol/tasks";
 
-/// Whether a server may declare this extension through the gateway. MCP's other extensions need
-/// methods that no policy can allow. Of a vendor's extension, that cannot be known.
+/// Whether a server may declare this extension under any policy. MCP's other extensions need
+/// methods that are denied by default. Of a vendor's extension, that cannot be known.
 pub(crate) fn can_pass(extension: &str) -> bool {
     matches!(extension, APPS | TASKS) || !extension.starts_with("io.modelcontextprotocol/")
 }

@@ -359,7 +359,7 @@ fn handle(value: &str) -> Option<String> {
 }
 
 /// The fields of one object, with each value as raw text.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct RawFields<'m>(Vec<(Cow<'m, str>, &'m str)>);
 
 impl<'m> RawFields<'m> {
@@ -418,12 +418,16 @@ impl<'m> RawFields<'m> {
         self.0.iter().find(|(name, _)| name == key).map(|(_, value)| *value)
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(key, _)| &**key)
+    }
+
     pub(crate) fn into_values(self) -> Vec<&'m str> {
         self.0.into_iter().map(|(_, value)| value).collect()
     }
 
     /// All values whose key is `key` or could be mistaken for it.
-    fn all(&self, key: &'static str) -> impl Iterator<Item = &'m str> {
+    pub(crate) fn all(&self, key: &'static str) -> impl Iterator<Item = &'m str> {
         let members = self.0.iter();
         let alike = move |name: &str| name == key || mistaken_for(name, &[key]).is_some();
         members.filter_map(move |(name, value)| alike(name).then_some(*value))

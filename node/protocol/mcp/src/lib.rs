@@ -19,6 +19,7 @@ pub mod methods;
 pub mod names;
 pub mod reply;
 pub mod search;
+pub mod skills;
 pub mod sse;
 pub mod versions;
 
@@ -34,7 +35,9 @@ mod params;
 mod parse;
 mod peek_id;
 mod quote;
+mod result_field;
 mod server_info;
+mod tool_schema;
 mod wrap;
 
 pub use crate::capabilities::ClientCapabilities;
@@ -50,6 +53,8 @@ pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
 pub use crate::peek_id::RequestIdScanner;
 pub use crate::reply::JsonReply;
+pub use crate::result_field::ResultField;
 pub use crate::server_info::ServerInfo;
+pub use crate::tool_schema::schema_fault;
 pub use crate::versions::{Era, Version};
 pub use crate::wrap::DataMarkers;

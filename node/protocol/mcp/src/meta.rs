@@ -4,6 +4,7 @@ use crate::capabilities::can_pass;
 use crate::fold::{ENVELOPE, RESULT};
 use crate::inspect::RawFields;
 use crate::quote::quoted;
+use crate::skills::SKILLS_EXTENSION;
 
 /// Sets `key` in the result's `_meta` to the JSON text `value`, replacing the server's value. A
 /// malformed or ambiguous `_meta` is replaced entirely. All other values keep their exact bytes.
@@ -75,13 +76,24 @@ pub fn with_changing_tools(response: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Removes the extensions that cannot pass the gateway from the response to `initialize` or
-/// `server/discover`. Returns `None` if it declares none of them.
-pub fn without_blocked_extensions(response: &[u8]) -> Option<Vec<u8>> {
+/// `server/discover`. Returns the rest and their names, or `None` if there is nothing to change.
+pub fn without_blocked_extensions(
+    response: &[u8],
+    allows_skills: bool,
+) -> Option<(Vec<u8>, Vec<String>)> {
     let text = str::from_utf8(response).ok()?;
     let envelope = RawFields::read(text, ENVELOPE).ok()?;
     let result = RawFields::read(envelope.get("result")?, RESULT).ok()?;
     let capabilities = RawFields::read(result.get("capabilities")?, &["extensions"]).ok()?;
-    let extensions = RawFields::read(capabilities.get("extensions")?, &[]).ok()?.only(can_pass)?;
+    let declared = RawFields::read(capabilities.get("extensions")?, &[]).ok()?;
+    let mut extensions = declared.only(can_pass)?;
+    let mut blocked = Vec::from_iter(declared.keys().filter(|name| !can_pass(name)));
+    if allows_skills && blocked.contains(&SKILLS_EXTENSION) {
+        // Without its settings, which announce methods that no policy can allow.
+        extensions = RawFields::read(&extensions, &[]).ok()?.with(SKILLS_EXTENSION, "{}");
+        blocked.retain(|name| *name != SKILLS_EXTENSION);
+    }
     let result = result.with("capabilities", &capabilities.with("extensions", &extensions));
-    Some(envelope.with("result", &result).into_bytes())
+    let blocked = blocked.into_iter().map(str::to_owned).collect();
+    Some((envelope.with("result", &result).into_bytes(), blocked))
 }

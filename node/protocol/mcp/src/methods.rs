@@ -16,6 +16,13 @@ pub const ELICIT: &str = "elicitation/create";
 /// The method that polls a task's status.
 pub const TASKS_GET: &str = "tasks/get";
 
+/// The method that gives a task the input that it has asked for.
+pub const TASKS_UPDATE: &str = "tasks/update";
+
+pub const RESOURCES_READ: &str = "resources/read";
+pub const SKILLS_GET: &str = "skills/get";
+pub const SKILLS_LIST: &str = "skills/list";
+
 pub(crate) const NOTIFICATIONS_PREFIX: &str = "notifications/";
 
 /// In which eras a request exists.
@@ -26,7 +33,7 @@ enum Eras {
     ModernOnly,
 }
 
-/// Requests from client to server, those of the tasks extension included.
+/// Requests from client to server, those of the tasks and skills extensions included.
 const REQUESTS: &[(&str, Eras)] = &[
     ("completion/complete", Eras::Both),
     ("initialize", Eras::LegacyOnly),
@@ -40,12 +47,14 @@ const REQUESTS: &[(&str, Eras)] = &[
     ("resources/templates/list", Eras::Both),
     ("resources/unsubscribe", Eras::LegacyOnly),
     ("server/discover", Eras::ModernOnly),
+    (SKILLS_GET, Eras::Both),
+    (SKILLS_LIST, Eras::Both),
     (LISTEN, Eras::ModernOnly),
     ("tasks/cancel", Eras::Both),
     (TASKS_GET, Eras::Both),
     ("tasks/list", Eras::LegacyOnly),
     ("tasks/result", Eras::LegacyOnly),
-    ("tasks/update", Eras::ModernOnly),
+    (TASKS_UPDATE, Eras::ModernOnly),
     (TOOLS_CALL, Eras::Both),
     (TOOLS_LIST, Eras::Both),
 ];

@@ -147,6 +147,11 @@ pub(crate) async fn tunnel(
         if found.iter().any(|address| is_own(*address, &ways.own_ports)) {
             return Err(ConnectFailure::Ourselves);
         }
+        // This machine's other services may listen at a public address too.
+        let is_closed = |it: &&SocketAddr| !networks.iter().any(|net| net.contains(&it.ip()));
+        if let Some(own) = found.iter().filter(is_closed).find(|it| is_local(**it)) {
+            return Err(ConnectFailure::AddressForbidden { address: own.ip() });
+        }
     }
     let proxy = match (found, ways.proxy_for(&origin)) {
         (Ok(found), Some(proxy)) if is_outside(&found) => proxy,
@@ -179,12 +184,13 @@ fn check_addresses(origin: &Origin, found: &[SocketAddr]) -> Result<(), ConnectF
 
 /// Whether this is a listener of this process.
 fn is_own(address: SocketAddr, own_ports: &[u16]) -> bool {
-    // Only an address of this machine can be the source of a route. No packet is sent.
-    let is_local = || {
-        let socket = UdpSocket::bind((address.ip().to_canonical(), 0));
-        socket.and_then(|it| it.connect((address.ip().to_canonical(), address.port()))).is_ok()
-    };
-    own_ports.contains(&address.port()) && is_local()
+    own_ports.contains(&address.port()) && is_local(address)
+}
+
+/// Only an address of this machine can be the source of a route. No packet is sent.
+fn is_local(address: SocketAddr) -> bool {
+    let socket = UdpSocket::bind((address.ip().to_canonical(), 0));
+    socket.and_then(|it| it.connect((address.ip().to_canonical(), address.port()))).is_ok()
 }
 
 /// The proxy resolves host names, so only a literal address can be checked here.

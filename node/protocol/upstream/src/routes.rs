@@ -9,7 +9,7 @@ use http::header::AUTHORIZATION;
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
-use tollbook_commands::command::{GrantId, ServerId, Transport, Upstream};
+use tollbook_commands::command::{GrantId, Handle, ServerId, Transport, Upstream};
 
 use crate::broker::Broker;
 use crate::headers::{add_fixed, passable};
@@ -434,6 +434,11 @@ impl Servers {
             Route::Stdio(stdio) => Backend::Stdio(stdio),
         };
         self.children.claim(backend, holder, session)
+    }
+
+    /// The owners of this node's processes that have issued a task ID or a request state.
+    pub fn issuers(&self, handle: Handle) -> Vec<ProcessOwner> {
+        self.children.issuers(handle)
     }
 
     /// Stops unused processes and streams. See [`Children::look_after`].

@@ -8,6 +8,7 @@
 //! Servers that use the HTTP+SSE transport of 2024-11-05 are managed here too (`legacy_sse.rs`),
 //! because they also send all responses on one stream.
 
+mod advice;
 mod child;
 mod children;
 mod egress;
@@ -33,16 +34,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_commands::command::{GrantId, ServerId, Statefulness, StdioDefinition, UserId};
+use tollbook_commands::command::{
+    GrantId, ServerId, StdioDefinition, StdioOption, Upstream, UserId,
+};
 
+pub use self::advice::SandboxRefusal;
 pub(crate) use self::children::{Backend, Children, Handled};
 pub use self::children::{IDLE_CHECK_EVERY, SessionRequest, UpstreamResources};
 pub use self::egress::{ConnectionCounts, HostListError};
 pub use self::exits::ChildExit;
 pub use self::folders::{FolderPurpose, ServerFolder, StdioFolders, package_folder_name};
-pub use self::forgotten::ForgottenGrants;
 pub use self::install::InstallError;
-pub use self::launch::SecretFiles;
+pub use self::launch::{SecretFiles, can_limit_network};
 pub use self::legacy_sse::Events;
 pub use self::request::SentMessage;
 pub use self::sandbox::{
@@ -71,7 +74,9 @@ pub struct StdioServer {
     /// The hosts that it may reach, if that is limited.
     network: Option<HostList>,
     home_per_user: bool,
-    statefulness: Option<Statefulness>,
+    /// Where it starts, if not in its home.
+    directory: Option<PathBuf>,
+    has_unix_sockets: bool,
 }
 
 type Allows = dyn Fn(&str) -> bool + Send + Sync;
@@ -198,19 +203,22 @@ pub enum StdioFailure {
     /// No process can be spared.
     #[error(transparent)]
     Full(ProcessLimit),
-    /// The server is `--stateful`, and the call may rely on a process that has ended.
+    /// The call may rely on the state of a process that has ended.
     #[error("the server was restarted, and has lost its state")]
     StateLost,
+    /// The request presents a task ID or a request state that no running process has issued.
+    #[error("the process that issued this task or request state has ended")]
+    HandleGone { is_call: bool },
     /// The node's configuration disables stdio servers.
     #[error("stdio servers are disabled on this node; see `[stdio] mode`")]
     Off,
     /// The node's configuration requires limits that the server lacks.
-    #[error("this node requires limits for all stdio servers (`stdio.strict`); add {missing}")]
+    #[error("this node requires limits for all stdio servers (`stdio.strict`); use {missing}")]
     Strict { missing: String },
     /// The server has limits, and the node has no sandbox.
     #[error(
         "this node cannot enforce the server's limits, because it runs stdio servers without a \
-         sandbox; set `stdio.mode = \"confined\"`"
+         sandbox; set `stdio.mode = \"confined\"`, or give the server `--read any --network any`"
     )]
     Unconfined,
     /// The operating system failed to start the process.
@@ -226,7 +234,7 @@ impl StdioServer {
 
     /// Whether each user has a home of their own. A server with personal credentials may save them
     /// there, so it always has.
-    pub fn has_home_per_user(&self) -> bool {
+    fn has_home_per_user(&self) -> bool {
         self.home_per_user || self.environment.iter().any(|(_, value)| is_personal(value))
     }
 
@@ -254,7 +262,8 @@ impl StdioServer {
             return Err(StdioError::Nothing);
         }
         let paths = definition.writes.iter().chain(reads.unwrap_or_default());
-        if command.iter().chain(paths).any(|word| word.contains('\0')) {
+        let words = command.iter().chain(paths).map(String::as_str);
+        if words.chain(definition.directory()).any(|word| word.contains('\0')) {
             return Err(StdioError::Nul);
         }
         let variable = |(name, reference): &(String, String)| {
@@ -267,11 +276,11 @@ impl StdioServer {
                 value.map_err(|source| StdioError::Credential { name: name.clone(), source })?;
             Ok((name.clone(), value))
         };
-        let folder = |path: &String| {
+        let folder = |path: &str| {
             let path = PathBuf::from(path);
             if path.is_absolute() { Ok(path) } else { Err(StdioError::Folder { path }) }
         };
-        let folders = |paths: &[String]| paths.iter().map(folder).collect();
+        let folders = |paths: &[String]| paths.iter().map(|path| folder(path)).collect();
         let environment = definition.environment.iter().map(variable);
         Ok(Self {
             command: command.to_vec(),
@@ -280,9 +289,16 @@ impl StdioServer {
             reads: reads.map(folders).transpose()?,
             network: definition.network().map(HostList::parse).transpose()?,
             home_per_user: definition.home_per_user(),
-            statefulness: definition.statefulness(),
+            directory: definition.directory().map(folder).transpose()?,
+            has_unix_sockets: definition.options.contains(&StdioOption::UnixSockets),
         })
     }
+}
+
+/// Whether it is a stdio server with a home for each user, by option or by personal credentials.
+pub fn has_separate_homes(upstream: &Upstream) -> bool {
+    let stdio = upstream.stdio().and_then(|definition| StdioServer::new(definition).ok());
+    stdio.is_some_and(|stdio| stdio.has_home_per_user())
 }
 
 /// Warns if a server's package cannot be shared, or if it will not be updated.
@@ -312,6 +328,6 @@ fn is_installer_setting(name: &str) -> bool {
     let prefixes = ["NPM_CONFIG_", "UV_", "SSL_CERT_"];
     let names = ["PATH", "NODE_EXTRA_CA_CERTS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
     // The installer can write only to its own home.
-    let is_folder = ["UV_CACHE_DIR", "UV_TOOL_DIR"].contains(&&*name);
+    let is_folder = ["UV_CACHE_DIR", "UV_PYTHON_INSTALL_DIR", "UV_TOOL_DIR"].contains(&&*name);
     !is_folder && (prefixes.iter().any(|it| name.starts_with(it)) || names.contains(&&*name))
 }

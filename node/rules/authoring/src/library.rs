@@ -53,6 +53,14 @@ pub struct LibraryEntry {
     /// The hosts that this release connects to with its default settings, except for telemetry.
     /// Empty if it needs no network, and `None` if they depend on the installation or the calls.
     pub hosts: Option<Vec<String>>,
+    /// Whether its process remembers nothing from one call to the next.
+    #[serde(default)]
+    pub stateless: bool,
+    /// Whether it cannot work without Unix sockets, as when it starts a browser.
+    #[serde(default)]
+    pub unix_sockets: bool,
+    /// The variable that names its data file, if that is otherwise among its read-only code.
+    pub data_file_variable: Option<String>,
     /// Risks that the policy does not cover, and hints for adapting it.
     #[serde(default)]
     pub notes: Vec<String>,
@@ -147,17 +155,19 @@ impl LibraryEntry {
         command.iter().find_map(entry_of)
     }
 
-    /// A sentence with the `--network` flags for the server's usual hosts, if they are known.
+    /// What the server gets in the sandbox by default, and what else it needs.
     #[must_use]
-    pub fn network_hint(&self) -> Option<String> {
-        let (package, hosts) = (&self.package, self.hosts.as_ref()?);
-        if hosts.is_empty() {
-            return Some(format!(
-                "{package} needs no network; enforce that with `--network none`."
-            ));
-        }
-        let flags = Vec::from_iter(hosts.iter().map(|host| format!("--network {host}")));
-        Some(format!("Limit {package} to its usual hosts with `{}`.", flags.join(" ")))
+    pub fn sandbox_hint(&self) -> String {
+        let hosts = match self.hosts.as_deref() {
+            None => "public hosts".to_owned(),
+            Some([]) => "no host".to_owned(),
+            Some(hosts) => hosts.join(", "),
+        };
+        let needs = if self.unix_sockets { " It needs `--unix-sockets`." } else { "" };
+        format!(
+            "As a stdio server, {} reaches {hosts}, unless `--network` is given.{needs}",
+            self.package
+        )
     }
 
     /// The entry that shares the most tool names with this list, if it covers more than half of the

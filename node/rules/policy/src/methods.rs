@@ -19,7 +19,7 @@ const CLIENT_NOTIFICATIONS: [&str; 5] = [
 ];
 
 /// Client requests that `default` and `methods` control, in any version of the specification.
-const GOVERNED: [&str; 14] = [
+const GOVERNED: [&str; 16] = [
     "completion/complete",
     "prompts/get",
     "prompts/list",
@@ -28,6 +28,8 @@ const GOVERNED: [&str; 14] = [
     "resources/subscribe",
     "resources/templates/list",
     "resources/unsubscribe",
+    "skills/get",
+    "skills/list",
     "subscriptions/listen",
     "tasks/cancel",
     "tasks/get",
@@ -44,13 +46,14 @@ const OF_OWN_TASK: [&str; 4] = ["tasks/cancel", "tasks/get", "tasks/result", "ta
 const FROM_SERVERS: [&str; 3] = ["elicitation/create", "roots/list", "sampling/createMessage"];
 
 /// The first parts of [`GOVERNED`] and [`FROM_SERVERS`], as patterns.
-const PREFIXES: [&str; 8] = [
+const PREFIXES: [&str; 9] = [
     "completion/*",
     "elicitation/*",
     "prompts/*",
     "resources/*",
     "roots/*",
     "sampling/*",
+    "skills/*",
     "subscriptions/*",
     "tasks/*",
 ];
@@ -145,6 +148,10 @@ impl Methods {
             // Unknown methods are denied even if listed, since they could mean anything to a
             // server.
             (_, _) if !GOVERNED.contains(&name) => {
+                MethodDecision::Deny(Cause::Method { listed: false })
+            }
+            // A skill is a set of instructions, which an agent may follow without being asked.
+            (None, _) if name.starts_with("skills/") => {
                 MethodDecision::Deny(Cause::Method { listed: false })
             }
             (Some(DefaultAction::Allow), _) | (None, DefaultAction::Allow) => {

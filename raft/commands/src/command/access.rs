@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{GrantId, Micros, ReachOrigin, ScimId, TokenHash};
+use super::{GrantId, ListScope, Micros, ReachOrigin, ScimId, ServerId, TokenHash};
 
 /// Append variants, never reorder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +53,8 @@ pub enum AccessRecord {
     /// administrator who assigned the role may have seen it.
     SeenToken(TokenHash),
     TeamReach(String, TeamReach),
+    /// When the trust in a server's first list ends, or has ended.
+    FirstList(ServerId, ListScope, #[serde(with = "crate::times::micros")] Micros),
 }
 
 /// What a team may do beyond the default.

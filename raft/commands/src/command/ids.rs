@@ -5,7 +5,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use tollbook_audit::hex;
+use tollbook_audit::{hex, sha256};
 
 /// A grant's public ID: the 12 base62 characters in its token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -29,6 +29,14 @@ pub struct CallId(pub [u8; 16]);
 /// which grant owns the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Handle(pub [u8; 16]);
+
+impl Handle {
+    #[must_use]
+    pub fn of(text: &str) -> Self {
+        let digest = sha256(&[b"tollbook handle v1\0", text.as_bytes()]);
+        Self(digest.first_chunk().copied().unwrap_or_default())
+    }
+}
 
 /// The key for the argument commitments of one grant and day. Anyone who has it can test guesses of
 /// the arguments.

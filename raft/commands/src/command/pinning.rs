@@ -7,6 +7,17 @@ use alloc::vec::Vec;
 use super::{Definition, Inventory, Micros, OnChange, ServerId, Tool, ToolVariants};
 use crate::limits;
 
+/// A server's instructions and skills are pinned and reviewed like tools, under these names.
+pub const INSTRUCTIONS_NAME: &str = "(instructions)";
+/// The skill's URI follows.
+pub const SKILL_PREFIX: &str = "(skill) ";
+
+/// Whether this names instructions or a skill, and no tool.
+#[must_use]
+pub fn is_text_name(name: &str) -> bool {
+    name == INSTRUCTIONS_NAME || name.starts_with(SKILL_PREFIX)
+}
+
 /// The pinning state of a tool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ToolState {

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -88,6 +89,7 @@ pub enum Upstream {
 }
 
 /// An optional setting of a stdio server. Variants are only appended, each with a cluster version.
+/// A limit that is absent does not apply, so the admin API stores the defaults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StdioOption {
     /// Each user has a home of their own, even without personal credentials.
@@ -97,9 +99,26 @@ pub enum StdioOption {
     /// code and the system's libraries.
     Reads(Vec<String>),
     State(Statefulness),
+    /// An administrator has asked that this limit be absent.
+    Opened(StdioReach),
+    /// The directory in which the server starts, and which it may read. Otherwise that is its home.
+    Directory(String),
+    /// The server may use Unix sockets and namespaces, as browsers and Docker's client do.
+    UnixSockets,
+    /// In seconds. It replaces the node's timeout for a call.
+    CallTimeout(u32),
 }
 
-/// Whether a stdio server's process remembers anything from one call to the next.
+/// What a stdio server has if one of its limits is absent. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StdioReach {
+    AnyHost,
+    AnyFile,
+    SharedHome,
+}
+
+/// Whether a stdio server's process remembers anything from one call to the next. Without this
+/// option, it is assumed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Statefulness {
     Stateless,
@@ -136,28 +155,51 @@ impl<'a> StdioDefinition<'a> {
     /// `None` if the server can use the whole network.
     #[must_use]
     pub fn network(self) -> Option<&'a NetworkLimit> {
-        self.options.iter().find_map(|option| match option {
-            StdioOption::Network(limit) => Some(limit),
-            StdioOption::HomePerUser | StdioOption::Reads(_) | StdioOption::State(_) => None,
-        })
+        let mut options = self.options.iter();
+        options.find_map(|it| if let StdioOption::Network(limit) = it { Some(limit) } else { None })
     }
 
     /// `None` if the server can read everything except the node's own files.
     #[must_use]
     pub fn reads(self) -> Option<&'a [String]> {
-        self.options.iter().find_map(|option| match option {
-            StdioOption::Reads(folders) => Some(folders.as_slice()),
-            StdioOption::HomePerUser | StdioOption::Network(_) | StdioOption::State(_) => None,
-        })
+        let mut options = self.options.iter();
+        options.find_map(|it| if let StdioOption::Reads(all) = it { Some(&**all) } else { None })
     }
 
-    /// `None` if its administrator has not said.
+    /// `None` if the server starts in its home.
     #[must_use]
-    pub fn statefulness(self) -> Option<Statefulness> {
-        self.options.iter().find_map(|option| match option {
-            StdioOption::State(statefulness) => Some(*statefulness),
-            StdioOption::HomePerUser | StdioOption::Network(_) | StdioOption::Reads(_) => None,
-        })
+    pub fn directory(self) -> Option<&'a str> {
+        let mut options = self.options.iter();
+        options.find_map(|it| if let StdioOption::Directory(at) = it { Some(&**at) } else { None })
+    }
+
+    /// Why a limit is absent, if it is. Until 2.0.0, that needed no option.
+    #[must_use]
+    pub fn reach(self, reach: StdioReach) -> Option<ReachOrigin> {
+        let is_limited = match reach {
+            StdioReach::AnyHost => self.network().is_some(),
+            StdioReach::AnyFile => self.reads().is_some(),
+            StdioReach::SharedHome => self.home_per_user(),
+        };
+        if is_limited {
+            None
+        } else if self.options.contains(&StdioOption::Opened(reach)) {
+            Some(ReachOrigin::Stated)
+        } else {
+            Some(ReachOrigin::Inherited)
+        }
+    }
+}
+
+impl StdioOption {
+    const fn version(&self) -> u16 {
+        match self {
+            Self::HomePerUser | Self::Network(_) | Self::Reads(_) => SANDBOX,
+            Self::State(_) => RELEASE_1_2,
+            Self::Opened(_) | Self::Directory(_) | Self::UnixSockets | Self::CallTimeout(_) => {
+                RELEASE_2_0
+            }
+        }
     }
 }
 
@@ -173,6 +215,20 @@ pub enum ServerOption {
     ClientCertificate(SmolStr),
     /// The server gets its credentials although it is on another machine and has no TLS.
     PlainHttp(ReachOrigin),
+    /// The server's sessions remember nothing from one call to the next.
+    Stateless,
+    /// In seconds. It replaces the node's timeout for a call.
+    CallTimeout(u32),
+}
+
+impl ServerOption {
+    const fn version(&self) -> u16 {
+        match self {
+            Self::Ca(_) => SERVER_OPTIONS,
+            Self::SignRequests | Self::ClientCertificate(_) => SENDERS,
+            Self::PlainHttp(_) | Self::Stateless | Self::CallTimeout(_) => RELEASE_2_0,
+        }
+    }
 }
 
 impl Upstream {
@@ -184,20 +240,13 @@ impl Upstream {
             Self::Stdio { .. } => STDIO_SERVERS,
             Self::Endpoint { .. } => ENDPOINTS,
             Self::Passing { .. } => GARBAGE_COLLECTION,
-            Self::Extended { .. } if self.plain_http().is_some() => RELEASE_2_0,
-            Self::Extended { .. }
-                if self.signs_requests() || self.client_certificate().is_some() =>
-            {
-                SENDERS
+            Self::Extended { options, .. } => {
+                options.iter().map(ServerOption::version).fold(SERVER_OPTIONS, u16::max)
             }
-            Self::Extended { .. } => SERVER_OPTIONS,
             Self::Hooks => HOOKS,
-            Self::Sandboxed { .. }
-                if self.stdio().and_then(StdioDefinition::statefulness).is_some() =>
-            {
-                RELEASE_1_2
+            Self::Sandboxed { options, .. } => {
+                options.iter().map(StdioOption::version).fold(SANDBOX, u16::max)
             }
-            Self::Sandboxed { .. } => SANDBOX,
         }
     }
 
@@ -267,12 +316,8 @@ impl Upstream {
     /// The PEM certificates of the server's private CA.
     #[must_use]
     pub fn ca(&self) -> Option<&str> {
-        self.options().iter().find_map(|option| match option {
-            ServerOption::Ca(pem) => Some(pem.as_str()),
-            ServerOption::SignRequests
-            | ServerOption::ClientCertificate(_)
-            | ServerOption::PlainHttp(_) => None,
-        })
+        let mut options = self.options().iter();
+        options.find_map(|it| if let ServerOption::Ca(pem) = it { Some(&**pem) } else { None })
     }
 
     /// Whether each request to the server carries a signed assertion.
@@ -284,21 +329,39 @@ impl Upstream {
     /// The reference to the client certificate that the gateway presents to the server.
     #[must_use]
     pub fn client_certificate(&self) -> Option<&str> {
-        self.options().iter().find_map(|option| match option {
-            ServerOption::ClientCertificate(reference) => Some(reference.as_str()),
-            ServerOption::Ca(_) | ServerOption::SignRequests | ServerOption::PlainHttp(_) => None,
+        self.options().iter().find_map(|it| {
+            if let ServerOption::ClientCertificate(name) = it { Some(&**name) } else { None }
         })
     }
 
     /// Why the server may get credentials over plain HTTP, if it may.
     #[must_use]
     pub fn plain_http(&self) -> Option<ReachOrigin> {
-        self.options().iter().find_map(|option| match option {
-            ServerOption::PlainHttp(origin) => Some(*origin),
-            ServerOption::Ca(_)
-            | ServerOption::SignRequests
-            | ServerOption::ClientCertificate(_) => None,
-        })
+        let mut options = self.options().iter();
+        options.find_map(|it| if let ServerOption::PlainHttp(why) = it { Some(*why) } else { None })
+    }
+
+    /// Whether any process or session of the server does as well as the one that a caller had.
+    #[must_use]
+    pub fn is_stateless(&self) -> bool {
+        match self.stdio() {
+            Some(stdio) => stdio.options.contains(&StdioOption::State(Statefulness::Stateless)),
+            None => self.options().contains(&ServerOption::Stateless),
+        }
+    }
+
+    /// The server's own timeout for a call, if it has one.
+    #[must_use]
+    pub fn call_timeout(&self) -> Option<Duration> {
+        let seconds = match self.stdio() {
+            Some(stdio) => stdio.options.iter().find_map(|it| {
+                if let StdioOption::CallTimeout(seconds) = it { Some(*seconds) } else { None }
+            }),
+            None => self.options().iter().find_map(|it| {
+                if let ServerOption::CallTimeout(seconds) = it { Some(*seconds) } else { None }
+            }),
+        };
+        seconds.map(|seconds| Duration::from_secs(seconds.into()))
     }
 
     /// Whether a credential or a user's token would cross the network unencrypted. `has_oauth`

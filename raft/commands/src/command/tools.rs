@@ -100,6 +100,17 @@ pub enum ToolCommand {
     },
     /// Restores a tool's further definitions from a backup, after its inventory.
     VariantsRestore(ToolVariants),
+    /// Like `ListedTo` or `Listed`, but new definitions are trusted only in the scope's first list.
+    ListedIn(ListScope, Listing, Option<ListCaller>),
+}
+
+/// A part of what a server lists that has a first list of its own. Append variants, never reorder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ListScope {
+    Instructions,
+    Skills,
+    /// The tools for one user, or one grant without a user, by a digest of that account.
+    PersonalTools(u64),
 }
 
 /// The tool pinning mode: what happens when a server's tools change.
@@ -208,7 +219,7 @@ pub struct Listing {
     pub gone: Vec<String>,
     /// No page follows.
     pub is_last: bool,
-    /// The server's lists differ by user, so every list is trusted like a first one.
+    /// The list is trusted like a first one. `ListedIn` ignores this.
     pub is_personal: bool,
 }
 
@@ -471,6 +482,8 @@ impl ToolCommand {
             Self::ListedTo(..) | Self::AcceptDefinitions { .. } | Self::VariantsRestore(_)
         ) {
             super::TOOL_VARIANTS
+        } else if matches!(self, Self::ListedIn(..)) {
+            super::RELEASE_2_0
         } else if matches!(self, Self::Seen { .. }) {
             EARLY_COUNTS
         } else if matches!(self, Self::Reject { .. }) {

@@ -3,7 +3,9 @@
 use alloc::string::String;
 
 use crate::audit::entry::Entry;
-use crate::command::{AccessRecord, AccessRemoval, Micros, RemovedAccess, TeamReach, TokenHash};
+use crate::command::{
+    AccessRecord, AccessRemoval, ListScope, Micros, RemovedAccess, ServerId, TeamReach, TokenHash,
+};
 use crate::rows::{ReachRow, Row};
 use crate::table::{InlineTable, KeyTable, StateTable};
 
@@ -15,6 +17,7 @@ pub(crate) struct AccessTables {
     pub(super) seen_tokens: KeyTable<TokenHash>,
     /// No value is the default.
     pub(crate) team_reach: InlineTable<String, TeamReach>,
+    pub(crate) first_lists: InlineTable<(ServerId, ListScope), Micros>,
 }
 
 /// Single memberships go first. They are many, and matter only until the user's next token.
@@ -41,6 +44,7 @@ impl AccessTables {
         removals
             .chain(self.seen_tokens.iter().copied().map(ReachRow::SeenToken))
             .chain(self.team_reach.keys().cloned().map(ReachRow::TeamReach))
+            .chain(self.first_lists.keys().map(|key| ReachRow::FirstList(key.0, key.1)))
     }
 
     pub(crate) fn get(&self, row: &ReachRow) -> Option<AccessRecord> {
@@ -51,6 +55,9 @@ impl AccessTables {
             }
             ReachRow::TeamReach(team) => {
                 AccessRecord::TeamReach(team.clone(), *self.team_reach.get(team)?)
+            }
+            &ReachRow::FirstList(server, scope) => {
+                AccessRecord::FirstList(server, scope, *self.first_lists.get(&(server, scope))?)
             }
         })
     }
@@ -73,6 +80,10 @@ impl AccessTables {
                 self.team_reach.insert(team.clone(), reach);
                 ReachRow::TeamReach(team)
             }
+            AccessRecord::FirstList(server, scope, end) => {
+                self.first_lists.insert((server, scope), end);
+                ReachRow::FirstList(server, scope)
+            }
         })
     }
 
@@ -81,6 +92,9 @@ impl AccessTables {
             ReachRow::Removal(access) => self.take_removal(access).is_some(),
             ReachRow::SeenToken(token) => self.seen_tokens.remove(token),
             ReachRow::TeamReach(team) => self.team_reach.remove(team).is_some(),
+            &ReachRow::FirstList(server, scope) => {
+                self.first_lists.remove(&(server, scope)).is_some()
+            }
         };
         if existed {
             entry.touch(row.into());

@@ -267,7 +267,7 @@ impl State {
             Row::Team(row) => return self.objects_in_team_row(row),
             Row::Access(row) => match &**row {
                 ReachRow::TeamReach(team) => named(ObjectKind::Team, team),
-                ReachRow::Removal(_) | ReachRow::SeenToken(_) => None,
+                ReachRow::Removal(_) | ReachRow::SeenToken(_) | ReachRow::FirstList(..) => None,
             },
             Row::Capture => named(ObjectKind::Capture, ""),
             Row::Check(name) => named(ObjectKind::Check, name),

@@ -77,6 +77,7 @@ impl<'a> StateChange<'a> {
             | Command::HandlesPut { .. }
             | Command::DayKeyPut { .. }
             | Command::SealedKeysPut { .. }
+            | Command::HolderPut(..)
             | Command::HookPut(..)
             | Command::Connections(_)
             | Command::SoftwareSeen(_)
@@ -373,6 +374,7 @@ impl<'a> StateChange<'a> {
             | ToolCommand::VariantsRestore(_) => RESTORE,
             ToolCommand::Listed(_)
             | ToolCommand::ListedTo(..)
+            | ToolCommand::ListedIn(..)
             | ToolCommand::TaskPut(..)
             | ToolCommand::Seen { .. } => ROUTINE,
         }

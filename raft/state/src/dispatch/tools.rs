@@ -105,9 +105,12 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             ToolCommand::ServerPut(put, on_change) => self.server_put_with(entry, put, on_change),
-            ToolCommand::Listed(listing) => self.tools_listed(entry, listing, None),
+            ToolCommand::Listed(listing) => self.tools_listed(entry, listing, None, None),
             ToolCommand::ListedTo(listing, caller) => {
-                self.tools_listed(entry, listing, Some(&caller))
+                self.tools_listed(entry, listing, Some(&caller), None)
+            }
+            ToolCommand::ListedIn(scope, listing, caller) => {
+                self.tools_listed(entry, listing, caller.as_ref(), Some(scope))
             }
             ToolCommand::AcceptDefinitions { actor, server, hash, definitions } => {
                 self.definitions_accept(entry, &actor, server, hash, &definitions)

@@ -63,7 +63,7 @@ pub enum RowKind {
     Denials,
     /// The SCIM setting, or a provisioned user, group or membership.
     Scim,
-    /// A removal of access, a role token to rotate, or what a team may do beyond the default.
+    /// A removal of access, a role token to rotate, a team's reach, or the end of a first list.
     Access,
     /// A setting other than the two-person setting.
     Setting,
@@ -153,6 +153,7 @@ pub(super) fn kind(row: &Row) -> RowKind {
         Row::Denials(_) => RowKind::Denials,
         Row::Credential(_) | Row::Vault => RowKind::Credential,
         Row::Handle(..)
+        | Row::Holder(_)
         | Row::Hook(_)
         | Row::Open(_)
         | Row::Round(..)

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Row, joined};
 use crate::command::{
-    GrantId, GuardrailScope, Label, PolicyMark, RemovedAccess, ScimId, SetHolder, SignInId,
-    TeamObject, TokenHash, UsedProof, ValueHash,
+    GrantId, GuardrailScope, Label, ListScope, PolicyMark, RemovedAccess, ScimId, ServerId,
+    SetHolder, SignInId, TeamObject, TokenHash, UsedProof, ValueHash,
 };
 
 /// A row about teams. Its encoding is its key: append variants, never reorder.
@@ -89,6 +89,7 @@ pub(crate) enum ReachRow {
     Removal(RemovedAccess),
     SeenToken(TokenHash),
     TeamReach(String),
+    FirstList(ServerId, ListScope),
 }
 
 impl From<ReachRow> for Row {

@@ -62,6 +62,7 @@ fn rows_keep_the_order_in_which_writes_are_hashed() {
         Row::Issuer(name()), Row::LogKeyChanges, Row::Evicted,
         Row::Mark(Box::new((CallId([0; 16]), ValueHash([0; 16])))), Row::Check(name()),
         Row::Managed(name()), Row::Recovery, ReachRow::TeamReach(name()).into(),
+        Row::Holder(crate::command::CallerKey { grant, caller: [0; 16] }),
     ];
     for (row, next) in rows.iter().zip(rows.iter().skip(1)) {
         assert!(row < next, "{row:?} must come before {next:?}");

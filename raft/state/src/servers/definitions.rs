@@ -1,8 +1,9 @@
 //! Creates, updates and removes servers. A server can be removed only if no active grant uses it.
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
+use core::mem::discriminant;
 
 use sha2::{Digest as _, Sha256};
 
@@ -16,7 +17,8 @@ use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
 use crate::command::{GuardrailScope, RELEASE_2_0, TeamObject};
 use crate::command::{
-    ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, Transport,
+    ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, StdioReach,
+    Transport,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::indexes::in_use_by;
@@ -88,6 +90,7 @@ impl State {
         self.set_guardrails(entry, (actor, ""), &GuardrailScope::Server(id), Default::default());
         self.connector_remove(entry, actor, id);
         self.inventory_remove(entry, id);
+        self.forget_first_lists(entry, id);
         let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
         let Server { name, .. } = self.servers.remove(&id).expect("it is there, above");
         self.server_names.remove(&name);
@@ -165,12 +168,15 @@ impl State {
         };
         // Every option has its field, even if it is not set, so that the fields keep their order.
         let [mut ca, mut signs, mut certificate, mut plain_http] = <[String; 4]>::default();
+        let [mut state, mut timeout] = <[String; 2]>::default();
         for option in upstream.options() {
             match option {
                 ServerOption::Ca(pem) => ca = hex(&Sha256::digest(pem.as_str())),
                 ServerOption::SignRequests => signs = "true".into(),
                 ServerOption::ClientCertificate(name) => certificate = name.as_str().into(),
                 ServerOption::PlainHttp(origin) => plain_http = origin.recorded().into(),
+                ServerOption::Stateless => state = "stateless".into(),
+                ServerOption::CallTimeout(seconds) => timeout = seconds.to_string(),
             }
         }
         fields.extend([
@@ -183,6 +189,8 @@ impl State {
             ("sign_requests", signs),
             ("client_certificate", certificate),
             ("plain_http", plain_http),
+            ("state", state),
+            ("timeout_s", timeout),
         ]);
         fields
     }
@@ -205,14 +213,7 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
     let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
-    let kinds = [
-        upstream.ca().is_some(),
-        upstream.signs_requests(),
-        certificate.is_some(),
-        upstream.plain_http().is_some(),
-    ];
-    let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
-    too_large("options", upstream.options().len(), kinds)?;
+    check_distinct(upstream.options(), |one, other| discriminant(one) == discriminant(other))?;
     too_large("client certificate", certificate.map_or(0, str::len), limits::NAME_BYTES)?;
     let ca_bytes = put.upstream.ca().map_or(0, str::len);
     too_large("CA certificates", ca_bytes, limits::CA_BYTES)?;
@@ -230,13 +231,31 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
     upstream.stdio().map_or(Ok(()), check_stdio)
 }
 
+/// Rejects a list that has two options of one kind.
+fn check_distinct<T>(options: &[T], is_alike: impl Fn(&T, &T) -> bool) -> Result<(), Rejection> {
+    let mut kinds = Vec::<&T>::new();
+    for option in options {
+        if !kinds.iter().any(|kind| is_alike(kind, option)) {
+            kinds.push(option);
+        }
+    }
+    too_large("options", options.len(), kinds.len())
+}
+
 fn check_stdio(stdio: StdioDefinition<'_>) -> Result<(), Rejection> {
     let StdioDefinition { command, environment, writes, options } = stdio;
     let (network, reads) = (stdio.network(), stdio.reads());
-    let kinds =
-        [stdio.home_per_user(), network.is_some(), reads.is_some(), stdio.statefulness().is_some()];
-    let kinds = kinds.into_iter().filter(|is_set| *is_set).count();
-    too_large("options", options.len(), kinds)?;
+    check_distinct(options, |one, other| match one {
+        StdioOption::Opened(_) => one == other,
+        StdioOption::HomePerUser
+        | StdioOption::Network(_)
+        | StdioOption::Reads(_)
+        | StdioOption::State(_)
+        | StdioOption::Directory(_)
+        | StdioOption::UnixSockets
+        | StdioOption::CallTimeout(_) => discriminant(one) == discriminant(other),
+    })?;
+    too_large("program", stdio.directory().map_or(0, str::len), limits::STDIO_WORD_BYTES)?;
     let reads = reads.unwrap_or_default();
     too_large("command", command.len(), limits::STDIO_WORDS)?;
     too_large("environment", environment.len(), limits::STDIO_WORDS)?;
@@ -263,6 +282,7 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
         _ => list.join(", "),
     };
     let [mut home, mut hosts, mut private, mut observe, mut reads] = <[String; 5]>::default();
+    let [mut directory, mut unix_sockets, mut timeout] = <[String; 3]>::default();
     let mut state = "";
     for option in stdio.options {
         match option {
@@ -275,6 +295,12 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
             StdioOption::Reads(folders) => reads = or_none(folders),
             StdioOption::State(Statefulness::Stateless) => state = "stateless",
             StdioOption::State(Statefulness::Stateful) => state = "stateful",
+            StdioOption::Opened(StdioReach::AnyHost) => hosts = "any".into(),
+            StdioOption::Opened(StdioReach::AnyFile) => reads = "any".into(),
+            StdioOption::Opened(StdioReach::SharedHome) => home = "false".into(),
+            StdioOption::Directory(path) => directory.clone_from(path),
+            StdioOption::UnixSockets => unix_sockets = "true".into(),
+            StdioOption::CallTimeout(seconds) => timeout = seconds.to_string(),
         }
     }
     DescribedFields::from([
@@ -288,6 +314,9 @@ fn stdio_fields(stdio: StdioDefinition<'_>) -> DescribedFields {
         ("observe", observe),
         ("home_per_user", home),
         ("state", state.into()),
+        ("directory", directory),
+        ("unix_sockets", unix_sockets),
+        ("timeout_s", timeout),
     ])
 }
 

@@ -16,8 +16,9 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{
-    Account, CLIENT_VIEWS, Definition, GrantId, Inventory, ListCaller, Listing, Micros, OnChange,
-    ServerId, ServerPut, TOOL_VARIANTS, Tool, ToolState, ToolVariants,
+    Account, CLIENT_VIEWS, Definition, GrantId, Inventory, ListCaller, ListScope, Listing, Micros,
+    OnChange, RELEASE_2_0, ServerId, ServerPut, TOOL_VARIANTS, Tool, ToolHashes, ToolState,
+    ToolVariants, is_text_name,
 };
 use crate::dispatch::tools::ToolTables;
 use crate::effects::CommandResult;
@@ -30,7 +31,7 @@ use crate::{State, limits};
 const TOO_LARGE: &str = "too_large: it is over 1 MiB, or its server's tools are over 16 MiB";
 const FORMER_TOO_LARGE: &str = "too_large: it is over 64 KiB, or its server's tools are over 4 MiB";
 /// The prefixes of informational findings, which do not quarantine a tool.
-const NOTES: [&str; 2] = ["same_name:", "unchecked:"];
+const NOTES: [&str; 3] = ["same_name:", "unchecked:", "invalid:"];
 
 /// The hashes of two definitions that differ only in their client directives end in this many equal
 /// bytes. See `ToolDefinition::hash` in the policy crate.
@@ -83,6 +84,11 @@ impl State {
 
     /// A server's tools, ordered by name.
     pub fn tools_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
+        self.pins_of(server).filter(|tool| !is_text_name(&tool.name))
+    }
+
+    /// All that is pinned of a server, ordered by name: its tools, instructions and skills.
+    pub fn pins_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
         self.tools.listed.get(&server).into_iter().flat_map(StateTable::values)
     }
 
@@ -212,6 +218,9 @@ impl State {
         name: &str,
         grant: &GrantId,
     ) -> (ToolState, Option<&Definition>) {
+        if is_text_name(name) && self.version() >= RELEASE_2_0 {
+            return (ToolState::Unlisted, None);
+        }
         let own = self.variants(server, name).and_then(|variants| {
             let listed_to = |account: Account| variants.listed_to(caller_digest(&account));
             let hash = listed_to(Account::Grant(*grant))
@@ -256,7 +265,7 @@ impl State {
     /// How long the text of a further definition of this tool may be.
     fn room_for(&self, server: ServerId, name: &str) -> usize {
         let counts = |tool: &&Tool| tool.name != name || self.version() >= TOOL_VARIANTS;
-        let tools = self.tools_of(server).filter(counts);
+        let tools = self.pins_of(server).filter(counts);
         let (one, all) = self.definition_limits();
         one.min(all.saturating_sub(tools.map(|tool| self.tool_bytes(tool)).sum()))
     }
@@ -307,7 +316,7 @@ impl State {
     /// its accepted one. It does not depend on which caller listed the tools last.
     #[must_use]
     pub fn inventory_hash(&self, server: ServerId) -> [u8; 32] {
-        let shown = self.tools_of(server).flat_map(|tool| {
+        let shown = self.pins_of(server).flat_map(|tool| {
             let mut hashes: BTreeSet<_> = self.waiting_of(tool).map(|one| one.hash).collect();
             if hashes.is_empty() {
                 hashes.extend(tool.accepted.as_ref().map(|one| one.hash));
@@ -352,6 +361,7 @@ impl State {
         entry: &mut Entry,
         listing: Listing,
         caller: Option<&ListCaller>,
+        scope: Option<ListScope>,
     ) -> CommandStepResult {
         let (server, first) = (listing.server, self.next_index(entry));
         self.server(&server).ok_or(CommandResult::NotFound)?;
@@ -361,20 +371,30 @@ impl State {
             within("findings", definition.findings.join(" ").len(), limits::FINDINGS_BYTES)?;
         }
         let mut inventory = self.inventory(server);
-        let takes_new = listing.is_personal || inventory.is_in_first_list(entry.t);
+        let is_first = match scope {
+            Some(scope) => self.is_first_list(server, scope),
+            None => listing.is_personal || inventory.is_in_first_list(entry.t),
+        };
         let ends = if listing.is_last {
             entry.t
         } else {
             Micros(entry.t.0.saturating_add(limits::FIRST_LIST_US))
         };
-        inventory.first_list_ends = Some(inventory.first_list_ends.unwrap_or(ends).min(ends));
-        entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+        if is_first && let Some(scope) = scope {
+            self.limit_first_list(entry, server, scope, ends);
+        }
+        if !matches!(scope, Some(ListScope::Instructions | ListScope::Skills)) {
+            inventory.first_list_ends = Some(inventory.first_list_ends.unwrap_or(ends).min(ends));
+            entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+        }
         for name in listing.gone {
             if self.tool(server, &name).is_some_and(|tool| tool.accepted.is_none()) {
                 self.tool_remove(entry, server, name);
             }
         }
         for (name, definition) in listing.tools {
+            // Another user's first list does not accept what waits for a review.
+            let takes_new = is_first && (scope.is_none() || self.tool(server, &name).is_none());
             self.tool_listed(entry, (server, name), definition, caller, takes_new);
         }
         self.void_outdated_requests(entry);
@@ -393,7 +413,7 @@ impl State {
         let brings_text =
             listed.text.is_some() && self.wants_text(server, &name, &hash, text_bytes(&listed));
         let is_known = self.is_listing_unchanged(server, &name, &hash, caller) && !brings_text;
-        let others = self.tools_of(server).filter(|tool| tool.name != name);
+        let others = self.pins_of(server).filter(|tool| tool.name != name);
         if is_known || others.count() >= limits::TOOLS {
             return;
         }
@@ -403,9 +423,14 @@ impl State {
             listed.text = None;
             listed.findings.push(finding.into());
         }
+        // Files that pin only tools say nothing about instructions and skills.
+        let is_left_out = |pinned: &ToolHashes| {
+            self.version() >= RELEASE_2_0 && is_text_name(&name) && !pinned.contains_key(&name)
+        };
+        let pinned = self.pinned_hashes(server).filter(|pinned| !is_left_out(pinned));
         let trust = if self.inventory(server).on_change == OnChange::Note {
             ListTrust::Always
-        } else if let Some(pinned) = self.pinned_hashes(server) {
+        } else if let Some(pinned) = pinned {
             let is_pinned = pinned.get(&name).is_some_and(|all| all.contains(&hash));
             if is_pinned && listed.text.is_some() { ListTrust::Pinned } else { ListTrust::AsStored }
         } else if takes_new && !listed.findings.iter().any(|one| self.quarantines(one)) {
@@ -465,7 +490,7 @@ impl State {
                 self.definition_limits().0,
             )?;
         }
-        let all = || self.tools_of(server).map(|tool| tool.name.clone()).collect();
+        let all = || self.pins_of(server).map(|tool| tool.name.clone()).collect();
         let names = if names.is_empty() { all() } else { names.to_vec() };
         Ok(self.accept_where(entry, actor, server, names, |_, _| true))
     }
@@ -479,7 +504,7 @@ impl State {
         definitions: &[[u8; 32]],
     ) -> CommandStepResult {
         self.check_looked_at(server, hash)?;
-        let names = self.tools_of(server).map(|tool| tool.name.clone()).collect();
+        let names = self.pins_of(server).map(|tool| tool.name.clone()).collect();
         Ok(self.accept_where(entry, actor, server, names, |_, one| definitions.contains(one)))
     }
 
@@ -656,7 +681,7 @@ impl State {
         let record = Manifest {
             server: &text::server(&server),
             server_name: self.server(&server).map_or("", |server| &server.name),
-            tools: u32::try_from(self.tools_of(server).count()).unwrap_or(u32::MAX),
+            tools: u32::try_from(self.pins_of(server).count()).unwrap_or(u32::MAX),
             before: before.as_deref(),
             after: &hex(&hash),
             tool: Some(ManifestTool { name, state: state.name(), findings: &findings }),

@@ -37,7 +37,7 @@ impl State {
     #[must_use]
     pub fn accepted_hashes(&self, server: ServerId) -> ToolHashes {
         let mut hashes = self.pinned_hashes(server).cloned().unwrap_or_default();
-        for tool in self.tools_of(server) {
+        for tool in self.pins_of(server) {
             for definition in self.accepted_of(tool) {
                 let of_tool = hashes.entry(tool.name.clone()).or_default();
                 of_tool.insert(definition.hash);
@@ -71,7 +71,7 @@ impl State {
         self.described_record(entry, event, &fields);
         let is_pinned =
             |tool: &str, hash: &[u8; 32]| hashes.get(tool).is_some_and(|all| all.contains(hash));
-        let tools = self.tools_of(server).map(|tool| tool.name.clone());
+        let tools = self.pins_of(server).map(|tool| tool.name.clone());
         let tools: Vec<String> = tools.collect();
         self.accept_where(entry, actor, server, tools.clone(), is_pinned);
         for tool in tools {

@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod access;
+#[cfg(test)]
 mod admission;
 #[cfg(test)]
 mod approvals;
@@ -32,11 +33,15 @@ mod eviction;
 #[cfg(test)]
 mod evidence;
 #[cfg(test)]
+mod first_lists;
+#[cfg(test)]
 mod gc;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
 mod handles;
+#[cfg(test)]
+mod holders;
 #[cfg(test)]
 mod hooks;
 #[cfg(test)]

@@ -35,7 +35,7 @@ const ROUTINE: &str = "Intent IntentClear IntentFrom IntentSignedIn IntentContro
     Admin.SsoRole Admin.Approve Export.Delivered Export.PruneExpired Parts.SsoServers
     Sender.Redeem Sender.UseProof SealedKeysPut User.Import User.ImportDone Known.KeyPut
     Scim.UserPut Scim.UserDelete Scim.GroupPut Scim.GroupDelete Scim.Refuse RefusedWorkloads
-    Known.Learn Known.Decide HookPut Connections SoftwareSeen
+    Known.Learn Known.Decide HookPut HolderPut Tools.ListedIn Connections SoftwareSeen
     ReviewDecide ReviewTotals Issuer.List LogKeyRotate AdminTokenRotate Export.Evict
     Admin.SsoRoles Team.OnBehalf ProcessRestart Console.ProposePlan ServerKeysMove
     DenialsCounted Recovery.LossFound Recovery.MarksLost Recovery.CaRotation Reach.NamedInFiles";

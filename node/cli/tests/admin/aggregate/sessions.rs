@@ -135,7 +135,7 @@ fn a_session_outlives_its_node_but_not_its_delete_and_is_never_another_grants() 
 
     fixture.nodes[2].kill();
     let after = session_of(&agent.at(&fixture.nodes[1]));
-    assert!(after != before && after.ends_with("of editor"), "{after}");
+    assert_eq!(after, before, "the server's session goes on");
     assert_eq!(session_of(&agent.at(&fixture.nodes[0])), after);
     let stolen = bob.with(agent.headers.lines().last().unwrap());
     agent.at(&fixture.nodes[1]).send("DELETE", "");

@@ -99,7 +99,7 @@ fn a_first_list_is_accepted_but_for_its_findings() {
             "Send_Mail new similar_name",
             "a accepted",
             "b new hidden",
-            "d accepted unchecked",
+            "d accepted invalid unchecked",
             "e new too_large",
             "f accepted"
         ]
@@ -117,7 +117,7 @@ fn a_first_list_is_accepted_but_for_its_findings() {
 }
 
 #[test]
-fn where_each_owner_has_a_credential_only_changed_tools_are_held() {
+fn only_a_users_first_list_is_trusted_where_each_has_a_credential() {
     let fixture = ClusterFixture::of(1, "");
     fixture.run("credential set key --owner ann --from env:VALUE", 0);
     let server = fixture.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
@@ -126,7 +126,7 @@ fn where_each_owner_has_a_credential_only_changed_tools_are_held() {
     agent.list();
     server.lock().pages[0] = json!([tool("a", "other"), tool("b", "")]);
     agent.list();
-    assert_eq!(fixture.states("s"), ["a changed", "b accepted"]);
+    assert_eq!(fixture.states("s"), ["a changed", "b new"]);
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn a_reordered_definition_is_unchanged_whether_accepted_or_quarantined() {
     assert_has(&list("New", "x,z,y"), "y,z,x");
     fixture.run("server set s --on-change text", 0);
     assert_has(&list("Newer", "y,x,z"), r#""New""#);
-    assert_eq!(fixture.states("s"), ["a reworded"]);
+    assert_eq!(fixture.states("s"), ["a reworded invalid"]);
     assert_has(&list("New", "x,y,z,salary"), r#""tools":[]"#);
 }
 

@@ -22,7 +22,7 @@ fn a_secret_is_removed_from_every_kind_of_response() {
     let fixture = ClusterFixture::of(1, "");
     let mut described = tool("a", &format!("Try {SECRET}, see https://else.example/a"));
     described["inputSchema"]["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
-    let server = fixture.server("s", &[json!([described])]);
+    let server = fixture.server("s --on-change note", &[json!([described])]);
     server.lock().instructions = format!("Sign in with {SECRET}.");
     let rules = json!([{"find": "secrets", "do": "withhold"}, {"find": "urls", "do": "redact"}]);
     let agent = fixture.agent("s", &json!({"*": {"results": rules}}));
@@ -49,7 +49,7 @@ fn a_secret_is_removed_from_every_kind_of_response() {
 #[test]
 fn labelled_text_is_counted_before_it_is_delivered_and_signals_are_not() {
     let fixture = ClusterFixture::of(1, "");
-    let server = fixture.server("s", &[json!([tool("a", "Reads issues.")])]);
+    let server = fixture.server("s --on-change note", &[json!([tool("a", "Reads issues.")])]);
     server.lock().instructions = "A stranger wrote this.".into();
     let agent = fixture.agent("s", &json!({"*": {"labels": ["public"]}}));
     let hello = agent.ask("initialize", &json!({"protocolVersion": "2025-03-26"}));

@@ -6,12 +6,12 @@ use futures_util::future::join_all;
 use http::HeaderValue;
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
 use tollbook_mcp::headers::MODERN_VERSIONS;
 use tollbook_mcp::methods::TASKS_GET;
 use tollbook_mcp::{Era, Message, Version};
+use tollbook_state::State;
 
 use super::client::{AggregateClient, invalid};
 use super::{search, servers, tool_lists};
@@ -20,6 +20,7 @@ use crate::answer::reply::Reply;
 use crate::grants::GrantPart;
 use crate::inbound::SESSION_ID;
 use crate::own_requests::own_info;
+use crate::sessions::callers::new_session_id;
 use crate::sessions::catalog::LIST_FRESH_FOR;
 use crate::sessions::hello::ClientHello;
 use crate::sessions::merged::ClientSession;
@@ -51,8 +52,8 @@ pub(super) async fn initialize(
     let described = describe(client).await?;
     let mut greeting = JsonEdits::of(params);
     greeting.change(&["protocolVersion"], |_| quoted(version));
-    let own =
-        Session::new(Uuid::now_v7().to_string(), version.to_owned(), Some(gateway.sessions.node));
+    let own_id = new_session_id(gateway.clock.wall(), gateway.replica.read(State::version));
+    let own = Session::new(own_id, version.to_owned(), Some(gateway.sessions.node));
     let hello = ClientHello::of(message);
     let id =
         gateway.sessions.key.seal((&own, gateway.sealable(Some(&hello))), whole.id, whole.server);

@@ -9,13 +9,13 @@ use tollbook_mcp::names::{
     split_uri,
 };
 use tollbook_mcp::{Era, Message};
+use tollbook_state::command::Handle;
 
 use super::client::{AggregateClient, invalid};
 
 use super::lists::{self, ListAge, MergedList};
 use super::tool_lists;
 use crate::answer::refusal::Refusal;
-use crate::call::handle;
 use crate::grants::GrantPart;
 use crate::sessions::catalog::{FIRST_LIST_WAIT, LIST_FRESH_FOR};
 
@@ -172,7 +172,7 @@ pub(super) async fn owner_of_task(
     parts: &[GrantPart],
     task: &str,
 ) -> Result<GrantPart, Refusal> {
-    let (replica, task) = (&client.gateway.replica, handle(task));
+    let (replica, task) = (&client.gateway.replica, Handle::of(task));
     let find = || {
         replica.read(|state| {
             only(parts.iter().filter(|it| state.owns_handle(&it.grant.id, &task))).cloned()

@@ -35,7 +35,7 @@ use crate::read::{self, RequestFacts, RewrittenBody};
 use crate::sessions::merged::{
     ClientSession, MergedStream, OpenedSession, SHARED_PREFIX, ServerSession,
 };
-use crate::sessions::session::Session;
+use crate::sessions::session::{MergedCaller, Session};
 use crate::tool_poll::era_of;
 
 /// The timeout for opening a server session, which may include starting a stdio server.
@@ -116,6 +116,7 @@ pub(super) async fn prepare(
         set_version(&mut headers, None);
     }
     let (mut upstream, mut unsendable) = (None, None);
+    let mut merged = None;
     if let Some(session) = session {
         let now = client.gateway.clock.moment();
         let mut server = session.server(part, now);
@@ -134,12 +135,17 @@ pub(super) async fn prepare(
             set_version(&mut headers, opened.version.as_ref());
             upstream.clone_from(&opened.session);
         }
+        if upstream.is_some() {
+            merged =
+                Some(Box::new(MergedCaller { own: session.own.clone(), ended: server.follows }));
+        }
         relay.sessions = Some((session, server));
     }
     let facts = client.facts(&headers, era);
     let mut call = read::rewritten(&client.gateway, &part.grant, facts, (body, upstream)).await?;
     (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
     call.hello.clone_from(&client.hello);
+    call.merged = merged;
     Ok((call, relay))
 }
 
@@ -160,31 +166,60 @@ fn rejects_session(reply: &Reply) -> bool {
 }
 
 /// Pings a session. Many servers reject a session that they have lost with 400 instead of 404,
-/// which alone could also be about the request.
-async fn is_forgotten(client: &AggregateClient, part: &GrantPart, server: &ServerSession) -> bool {
-    // A stdio server is started again by itself.
-    let is_remote =
-        |opened: &&OpenedSession| opened.session.as_ref().is_some_and(|it| it.owner.is_none());
-    let ping = pass(client, &part.grant, ("ping", own_request("ping", "{}")), server.opened.get());
-    let answer = match server.opened.get().filter(is_remote) {
-        Some(_) => tokio::time::timeout(STREAM_WITHIN, ping).await.ok(),
-        None => None,
-    };
-    let is_forgotten = match answer {
-        None => false,
-        Some(Ok(reply)) => rejects_session(&reply),
-        Some(Err(
+/// which alone could also be about the request. Fails if the server cannot be reached.
+async fn has_ended(
+    client: &AggregateClient,
+    grant: &Grant,
+    opened: &OpenedSession,
+) -> Result<bool, Refusal> {
+    let ping = pass(client, grant, ("ping", own_request("ping", "{}")), Some(opened));
+    match tokio::time::timeout(STREAM_WITHIN, ping).await {
+        Err(_late) => Ok(false),
+        Ok(Ok(reply)) => Ok(rejects_session(&reply)),
+        Ok(Err(
             Refusal::SessionUnknown
             | Refusal::UpstreamRefused { status: 401 | 403 }
             | Refusal::UpstreamBroken(UpstreamFailure::Failed {
                 status: 400 | 409 | 410 | 422 | 500,
                 ..
             }),
-        )) => true,
-        Some(Err(_unreachable)) => return false,
+        )) => Ok(true),
+        Ok(Err(unreachable)) => Err(unreachable),
+    }
+}
+
+async fn is_forgotten(client: &AggregateClient, part: &GrantPart, server: &ServerSession) -> bool {
+    // A stdio server is started again by itself.
+    let is_remote =
+        |opened: &&OpenedSession| opened.session.as_ref().is_some_and(|it| it.owner.is_none());
+    let is_forgotten = match server.opened.get().filter(is_remote) {
+        Some(opened) => has_ended(client, &part.grant, opened).await,
+        None => Ok(false),
     };
-    server.is_in_doubt.store(is_forgotten, Ordering::Relaxed);
-    is_forgotten
+    is_forgotten.inspect(|it| server.is_in_doubt.store(*it, Ordering::Relaxed)).unwrap_or(false)
+}
+
+/// The session in which an HTTP server has served this client before the client came to this node,
+/// or before the node was restarted. `None` if the server no longer has it.
+async fn stored_session(
+    client: &AggregateClient,
+    session: &ClientSession,
+    server: &ServerSession,
+    grant: &Grant,
+) -> Result<Option<OpenedSession>, Refusal> {
+    let sessions = &client.gateway.sessions;
+    let key = sessions.callers.key(grant.id, Some(&session.own));
+    let sealed =
+        client.gateway.replica.read(|state| state.state_holder(&key)?.0.sealed_session.clone());
+    let stored = sealed.and_then(|sealed| sessions.key.open(&sealed, grant.id, grant.server));
+    let is_usable = |it: &Session| Some(it.hash()) != server.follows && !grant.is_served_here();
+    let Some(stored) = stored.filter(is_usable) else {
+        return Ok(None);
+    };
+    let version = Version::of(&stored.protocol).map(|known| HeaderValue::from_static(known.name()));
+    // A server without logging rejects the level, which is harmless.
+    let opened = OpenedSession { session: Some(stored), version, has_logging: true };
+    Ok((!has_ended(client, grant, &opened).await?).then_some(opened))
 }
 
 /// Runs a request through the whole pipeline on the client's behalf, and returns the response.
@@ -247,7 +282,12 @@ async fn open(
     session: &Arc<ClientSession>,
     server: &Arc<ServerSession>,
 ) -> Result<(), Refusal> {
-    let opened = server.opened.get_or_try_init(|| initialize(client, session, &part.grant));
+    let opened = server.opened.get_or_try_init(async || {
+        match stored_session(client, session, server, &part.grant).await? {
+            Some(stored) => Ok(stored),
+            None => initialize(client, session, &part.grant).await,
+        }
+    });
     let late = Refusal::Unsent { why: "it did not answer `initialize` within 30 seconds" };
     tokio::time::timeout(OPEN_WITHIN, opened).await.map_err(|_| late)??;
     wait_for_stream(client, session, server).await;

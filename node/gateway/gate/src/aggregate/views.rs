@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tollbook_mcp::edit::{JsonEdits, quoted};
 use tollbook_mcp::links::pages_of;
 use tollbook_mcp::names::{hash_in, name_hash, shown_name};
+use tollbook_mcp::{Era, schema_fault};
 use tollbook_policy::PolicyStack;
 use tollbook_state::command::GrantId;
 use tollbook_state::{State, ToolState};
@@ -73,9 +74,11 @@ pub(super) async fn views(
     }
     let turn = client.gateway.places.lists.acquire().await;
     let gateway = Arc::clone(&client.gateway);
+    let era = client.era();
     let views = tokio::task::spawn_blocking(move || {
-        let view =
-            |(part, policy, list): (_, _, Arc<_>)| view(&gateway, part, &policy, &list, selection);
+        let view = |(part, policy, list): (_, _, Arc<_>)| {
+            view(&gateway, part, &policy, &list, selection, era)
+        };
         lists.into_iter().map(view).collect()
     });
     let views = views.await.map_err(|_panicked| Refusal::ListUnreadable)?;
@@ -120,9 +123,10 @@ fn view(
     policy: &PolicyStack,
     list: &ServerList,
     selection: ToolSelection,
+    era: Era,
 ) -> ServerView {
     let accepted = gateway.replica.read(|state| accepted(state, &part, policy, list));
-    let inputs = ListInputs { list, policy, prefix: &part.prefix, selection, accepted };
+    let inputs = ListInputs { list, policy, prefix: &part.prefix, selection, era, accepted };
     let lists = &gateway.sessions.prepared_lists.parts;
     let shown = lists.get_or_prepare(&inputs.key(), gateway.clock.moment(), || inputs.prepare());
     let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
@@ -144,14 +148,15 @@ struct ListInputs<'a> {
     policy: &'a PolicyStack,
     prefix: &'a str,
     selection: ToolSelection,
+    era: Era,
     accepted: Vec<AcceptedTool<'a>>,
 }
 
 impl ListInputs<'_> {
     fn key(&self) -> PreparedKey {
-        let Self { list, policy, prefix, selection, accepted } = self;
+        let Self { list, policy, prefix, selection, era, accepted } = self;
         let mut key = PreparedKey::default();
-        key.add(0, &list.hash);
+        key.add(*era as usize, &list.hash);
         key.add(*selection as usize, prefix.as_bytes());
         key.add_policies(policy);
         for tool in accepted {
@@ -161,7 +166,7 @@ impl ListInputs<'_> {
     }
 
     fn prepare(self) -> PreparedList {
-        let Self { list, policy, prefix, selection, accepted } = self;
+        let Self { list, policy, prefix, selection, era, accepted } = self;
         let tools =
             accepted.into_iter().filter_map(|AcceptedTool { listed, former_text, .. }| {
                 let text = former_text.map_or_else(|| Arc::clone(&listed.text), ToolText::new);
@@ -171,7 +176,9 @@ impl ListInputs<'_> {
                 let is_unique = list.by_hash.get(&name_hash(own)) != Some(&None)
                     || hash_in(&name).is_none()
                         && list.tools.iter().filter(|it| it.name == *own).count() == 1;
-                (is_unique && selection.has(&text.json)).then(|| {
+                // A strict client would reject the tools of all servers for an invalid one.
+                let is_valid = schema_fault(&text.json, era).is_none();
+                (is_unique && is_valid && selection.has(&text.json)).then(|| {
                     let rules = policy.inspection(Some(own));
                     let edited = rules.changes_listed().then(|| rules.listed_tool(&text.json));
                     let text = edited.flatten().map_or(text, ToolText::new);

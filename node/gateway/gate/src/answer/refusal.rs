@@ -5,7 +5,7 @@ use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WW
 use http::{HeaderMap, StatusCode};
 
 use tollbook_audit::execution::Execution;
-use tollbook_mcp::headers::HeaderFault;
+use tollbook_mcp::headers::{HeaderFault, INVALID_PARAMS};
 use tollbook_mcp::{Era, Id, Malformed, reply};
 use tollbook_state::SystemLimit;
 use tollbook_upstream::broker::NoToken;
@@ -335,7 +335,7 @@ impl Refusal {
                 None => plain(StatusCode::GATEWAY_TIMEOUT),
             },
             Self::UpstreamBroken(trouble) => broken(asker, trouble),
-            Self::Stdio(refusal) => upstream(id, &refusal.to_string()),
+            Self::Stdio(refusal) => unsent_to_process(asker, *refusal),
             Self::UpstreamDown => upstream(id, "it cannot be reached; nothing was sent to it"),
             Self::UpstreamRefused { status } => refused(id, *status),
             Self::VersionUnsupported => {
@@ -481,6 +481,20 @@ fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i3
     let retry_after_s = trouble.retry_after_s();
     let made = reply::JsonReply { retry_after_s, ..made };
     made.into()
+}
+
+/// The model must read of lost state, and its client must not hide that by sending the call again.
+fn unsent_to_process(asker: &RequesterInfo, refusal: StdioRefusal) -> Reply {
+    let text = refusal.to_string();
+    match (refusal, &asker.id) {
+        (StdioRefusal::StateLost | StdioRefusal::HandleGone { is_call: true }, Some(id)) => {
+            reply::tool_error(asker.era, id, &text).into()
+        }
+        (StdioRefusal::HandleGone { .. }, id) => {
+            reply::error(200, id.as_ref(), INVALID_PARAMS, &text, None).into()
+        }
+        (_, id) => upstream(id.as_ref(), &text),
+    }
 }
 
 /// The error response for a server failure in which nothing ran.

@@ -9,10 +9,17 @@ pub(crate) enum StdioRefusal {
     #[error("it has no room, and nothing was sent to it: {0}")]
     Full(ProcessLimit),
     #[error(
-        "it was restarted and has lost its state; nothing was sent to it; repeat the calls that \
-         selected a database, page or directory, and then this one"
+        "[STATE LOST] The server's process or session has ended since your last call, so this \
+         call was not sent. Whatever earlier calls selected or opened, such as a database, a page \
+         or a directory, is gone. Repeat those calls if this one needs them, and then this one."
     )]
     StateLost,
+    #[error(
+        "[STATE LOST] The server's process that asked for this input or started this task has \
+         ended, so this request was not sent. Check what the original call has done, and start it \
+         again if necessary."
+    )]
+    HandleGone { is_call: bool },
     #[error("its process has just ended; nothing was sent to it, so try again")]
     Ended,
     #[error(
@@ -28,7 +35,7 @@ impl StdioRefusal {
     pub(crate) const fn cause(self) -> OutcomeCause {
         match self {
             Self::Full(_) => OutcomeCause::ProcessLimit,
-            Self::StateLost => OutcomeCause::StateLost,
+            Self::StateLost | Self::HandleGone { .. } => OutcomeCause::StateLost,
             Self::Ended => OutcomeCause::NoSession,
             Self::Paused { .. } | Self::NotStarted => OutcomeCause::Stdio,
         }
@@ -40,6 +47,7 @@ impl From<&StdioFailure> for StdioRefusal {
         match failure {
             StdioFailure::Full(limit) => Self::Full(*limit),
             StdioFailure::StateLost => Self::StateLost,
+            &StdioFailure::HandleGone { is_call } => Self::HandleGone { is_call },
             StdioFailure::Ended => Self::Ended,
             StdioFailure::Fails { left, .. } => Self::Paused { seconds: left.as_secs() + 1 },
             StdioFailure::Credential(_)

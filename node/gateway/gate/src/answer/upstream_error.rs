@@ -192,7 +192,7 @@ impl fmt::Display for UpstreamFailure {
                 write!(
                     f,
                     "timed out: no response or progress notification within {after} \
-                     (`timeouts.call`)"
+                     (the server's `--timeout`, or else `timeouts.call`)"
                 )
             }
             Self::Moved { status, to, name } => match to {

@@ -50,6 +50,7 @@ use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::locks::LockWatch;
 use crate::outage_check::note_unsent;
+use crate::pinned_content::PinnedContent;
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::ResumableReader;
 use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
@@ -129,6 +130,7 @@ impl<'a> Exchange<'a> {
         let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
         let open = open.map(|key| Cancellable::new(gateway, key));
+        let pinned = PinnedContent::of(&gateway.replica, grant.server, policy.as_ref(), call);
         Self {
             gateway,
             grant,
@@ -140,13 +142,13 @@ impl<'a> Exchange<'a> {
 
             inspector: None,
             policy,
-            deadline: now.after(deadlines.call),
+            deadline: now.after(call_timeout(gateway, grant)),
             deadline_max: now.after(deadlines.longest_call()),
             committer: None,
             position: None,
             follows: None,
             caller: (client, call.from()),
-            sent: SentParts::of(call, grant.locked_tool(&gateway.replica, call)),
+            sent: SentParts::of(call, grant.locked_tool(&gateway.replica, call), pinned),
 
             locks: LockWatch::new(&gateway.replica),
         }
@@ -155,6 +157,11 @@ impl<'a> Exchange<'a> {
     /// The policy that was active when the exchange began.
     pub(super) fn policy(&self) -> Option<&PolicyStack> {
         self.policy.as_ref()
+    }
+
+    /// How long the server may be silent.
+    pub(super) fn timeout(&self) -> Duration {
+        call_timeout(self.gateway, self.grant)
     }
 
     pub(super) fn id(&self) -> Option<&Id> {
@@ -275,7 +282,9 @@ impl<'a> Exchange<'a> {
             } else {
                 OutcomeCause::NoSession
             };
-            return Err(ClassifiedResponse::unsent(Status::UpstreamDown, cause, *refusal));
+            let is_reachable = cause == OutcomeCause::StateLost;
+            let status = if is_reachable { Status::NotSent } else { Status::UpstreamDown };
+            return Err(ClassifiedResponse::unsent(status, cause, *refusal));
         }
         let _claim = call.claim.take();
         // No client could use the session of an abandoned handshake.
@@ -388,6 +397,7 @@ impl<'a> Exchange<'a> {
             Err(broken) => return Err(self.fault(self.trouble_of(&broken))),
         };
         let body = without_imitation(&body).map_or(body, Bytes::from);
+        let body = self.pinned(&body).await.map_or(body, Bytes::from);
         let body = self.described(&body).map_or(body, Bytes::from);
         Ok(ReceivedResponse::Whole { head, body })
     }
@@ -463,7 +473,7 @@ impl<'a> Exchange<'a> {
             ResponseReadError::Malformed(_) => {
                 UpstreamFailure::unreadable("something other than HTTP/1.1")
             }
-            ResponseReadError::TimedOut => UpstreamFailure::late(self.gateway.deadlines().call),
+            ResponseReadError::TimedOut => UpstreamFailure::late(self.timeout()),
             ResponseReadError::TooLarge { limit, bytes } => {
                 UpstreamFailure::too_large(*limit, *bytes)
             }
@@ -518,6 +528,11 @@ impl<'a> Exchange<'a> {
             }
         }
     }
+}
+
+fn call_timeout(gateway: &Gateway, grant: &Grant) -> Duration {
+    let deadlines = gateway.deadlines();
+    grant.upstream.call_timeout().unwrap_or(deadlines.call).min(deadlines.longest_call())
 }
 
 impl<'a> Cancellable<'a> {

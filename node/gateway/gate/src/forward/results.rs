@@ -8,7 +8,7 @@ use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{
     Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments,
 };
-use tollbook_mcp::{Id, without_blocked_extensions, without_imitation};
+use tollbook_mcp::{Id, ResultField, without_blocked_extensions, without_imitation};
 use tollbook_policy::Delivery;
 use tollbook_state::State;
 use tollbook_state::command::{EARLY_COUNTS, FilteringExtent};
@@ -23,6 +23,7 @@ use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::{Committer, ReplyEvidence};
 use crate::gateway::Gateway;
 use crate::inspect::{Inspector, read_reply};
+use crate::pinned_content::allows_skills;
 use crate::record::ledger::{Admitted, IssuedHandles};
 
 /// A response as its client receives it.
@@ -139,7 +140,7 @@ impl Exchange<'_> {
             None => event,
         };
         let events = Vec::from_iter(events.into_iter().map(honest));
-        if !self.sent.is_handshake
+        if self.sent.pinned.is_none()
             && self.inspector.is_none()
             && self.policy().is_none_or(|policy| !policy.controls_tools())
         {
@@ -167,11 +168,16 @@ impl Exchange<'_> {
                     (method, Some(id))
                 }
                 Some(ServerMessage::Response(response)) if self.answers(&response) => {
-                    let described = self.described(event.data.as_deref().unwrap_or_default());
-                    let event = match described {
-                        Some(message) => holding(event, message),
-                        None => event,
-                    };
+                    if let Some(pinned) =
+                        self.pinned(event.data.as_deref().unwrap_or_default()).await
+                    {
+                        event = holding(event, pinned);
+                    }
+                    if let Some(described) =
+                        self.described(event.data.as_deref().unwrap_or_default())
+                    {
+                        event = holding(event, described);
+                    }
                     evaluated.push((Some(event), None));
                     continue;
                 }
@@ -218,13 +224,26 @@ impl Exchange<'_> {
     /// The filtered response to a request that is not a call, if the rules of `*` change it, or if
     /// it declares an extension that cannot pass.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
-        let declared =
-            self.sent.is_handshake.then(|| without_blocked_extensions(response)).flatten();
+        let declared = self.sent.is_handshake.then(|| self.declared(response)).flatten();
         let policy = self.policy().filter(|_| !self.is_of_call);
         let response = declared.as_deref().unwrap_or(response);
         let filtered =
             policy.and_then(|policy| policy.inspection(None).filter_unrecorded_response(response));
         filtered.map(String::into_bytes).or(declared)
+    }
+
+    /// The response to a handshake without the extensions that its client cannot use.
+    fn declared(&self, response: &[u8]) -> Option<Vec<u8>> {
+        let has_skills = self.policy().is_some_and(allows_skills);
+        let (rest, blocked) = without_blocked_extensions(response, has_skills).unzip();
+        if self.grant.is_own() && ResultField::of(response, "capabilities").is_some() {
+            let handshakes = &self.gateway.sessions.handshakes;
+            let names = blocked.unwrap_or_default();
+            self.gateway
+                .replica
+                .read(|state| handshakes.note_blocked(state, self.grant.server, names));
+        }
+        rest
     }
 
     /// Whether a notification might escape the rules of its own tool. A log or progress

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use tollbook_base::clock::Moment;
 use tollbook_policy::{MethodDecision, PolicyStack};
-use tollbook_state::GATEWAY_ACTOR;
-use tollbook_state::command::CallId;
+use tollbook_state::command::{CallId, Handle};
+use tollbook_state::{GATEWAY_ACTOR, State};
 use tollbook_upstream::assertion::Assertion;
 use tollbook_upstream::routes::{InFlightRequest, Route, RouteError};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
@@ -20,12 +20,15 @@ use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
+use crate::sessions::callers::new_session_id;
 
 /// The record and the times of one request.
 #[derive(Clone, Copy)]
 pub(super) struct SendTerms {
     /// The call's ID and the index of its intent record.
     pub(super) record: Option<(CallId, u64)>,
+    /// The task ID or request state that it presents to a process.
+    pub(super) handle: Option<Handle>,
     pub(super) received: Moment,
     /// The deadlines for its first byte, and for its response.
     pub(super) send_by: Moment,
@@ -99,6 +102,9 @@ pub(super) async fn send(
             server_name: server_name(gateway, grant),
             may_ask: policy.map_or_else(ServerRequestFilter::nothing, may_ask),
             call: terms.record.map(|(call, _)| call),
+            handle: terms.handle,
+            is_stateless: grant.upstream.is_stateless(),
+            new_session: new_session_id(gateway.clock.wall(), gateway.replica.read(State::version)),
             received: terms.received,
             deadline: terms.deadline,
         }

@@ -126,7 +126,7 @@ async fn follow_to_end(
             };
             let now = exchange.gateway.clock.moment();
             if matches!(step, EventAction::Report(_)) {
-                let again = now.after(exchange.gateway.deadlines().call);
+                let again = now.after(exchange.timeout());
                 until = until.max(again.min(exchange.deadline_max));
             }
             match step {
@@ -285,7 +285,7 @@ fn late(exchange: &Exchange<'_>, until: Moment) -> UpstreamFailure {
         let cause = OutcomeCause::CallMaxTimeout;
         return UpstreamFailure::Late { after: deadlines.call_max, cause };
     }
-    UpstreamFailure::late(deadlines.call)
+    UpstreamFailure::late(exchange.timeout())
 }
 
 fn unreadable(exchange: &Exchange<'_>, error: SseError, bytes: usize) -> Ending {

@@ -3,10 +3,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use tollbook_mcp::ParamHeaders;
+use tollbook_mcp::{Era, ParamHeaders, schema_fault};
 use tollbook_policy::{Schema, ToolDefinition, folded};
 use tollbook_state::State;
-use tollbook_state::command::{Definition, ServerId};
+use tollbook_state::command::{Definition, RELEASE_2_0, ServerId};
 
 use super::ListedTool;
 
@@ -18,6 +18,8 @@ const NAME_CHARS_MAX: usize = 64;
 const PREFIXES_MAX: usize = 2;
 /// The most characters of one note, so that all of a tool's findings fit the state's limit.
 const NOTE_CHARS_MAX: usize = 170;
+
+pub(super) const HIDDEN: &str = "hidden: it has a character that nobody sees";
 
 /// A tool that another one could be mistaken for.
 #[derive(Debug)]
@@ -62,6 +64,7 @@ pub(super) struct Examiner {
     own_names: HashSet<String>,
     /// Nodes of earlier releases quarantine for every finding, so notes wait for the upgrade.
     takes_notes: bool,
+    notes_invalid: bool,
     /// The size limit for one definition's text, and the remaining budget for all texts.
     room: (usize, usize),
     schema_bytes: usize,
@@ -75,6 +78,7 @@ impl Examiner {
             by_key: HashMap::new(),
             own_names: state.tools_of(server).map(|tool| tool.name.clone()).collect(),
             takes_notes: state.takes_notes(),
+            notes_invalid: state.version() >= RELEASE_2_0,
             room: state.definition_limits(),
             schema_bytes: 0,
         }
@@ -123,9 +127,13 @@ impl Examiner {
         }
         self.room.1 -= text.len();
         let hidden = tool.definition.has_hidden();
-        let hidden = hidden.then(|| "hidden: it has a character that nobody sees".to_owned());
+        let hidden = hidden.then(|| HIDDEN.to_owned());
         let findings = [hidden, self.similar_name(tool), self.steering(tool)];
         examined.findings.extend(findings.into_iter().flatten());
+        if self.notes_invalid {
+            let fault = schema_fault(text, Era::Legacy);
+            examined.findings.extend(fault.map(|fault| format!("invalid: {fault}")));
+        }
         if self.takes_notes {
             examined.findings.extend(self.same_name(tool));
             examined.findings.extend(self.unchecked(tool));

@@ -34,7 +34,7 @@ pub(crate) use self::denials::DeniedCall;
 use crate::answer::position::Position;
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, Unauthenticated};
-use crate::call::{Call, handle};
+use crate::call::Call;
 use crate::commitments::{Committer, Committers, ReplyEvidence};
 use crate::decide::policies::BatchDecision;
 use crate::decide::steps::{ApprovalsPrepared, Candidates};
@@ -151,7 +151,7 @@ pub(crate) struct IssuedHandles {
 
 impl IssuedHandles {
     pub(crate) fn of(answer: &RpcResponse) -> Self {
-        let handles: Vec<Handle> = answer.handed.iter().map(|text| handle(text)).collect();
+        let handles: Vec<Handle> = answer.handed.iter().map(|text| Handle::of(text)).collect();
         let end = answer.task.map(|state| match state {
             TaskState::Open => None,
             TaskState::Cancelled => Some(Status::Cancelled),

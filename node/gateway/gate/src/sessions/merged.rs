@@ -15,7 +15,6 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_base::clock::Moment;
 use tollbook_state::command::GrantId;
-use tollbook_upstream::stdio::ForgottenGrants;
 
 use crate::grants::GrantPart;
 use crate::sessions::server_stream::ServerStream;
@@ -63,6 +62,8 @@ pub(crate) struct ClientState {
     pub(crate) qualified: BTreeSet<String>,
     /// It may have had server sessions that are forgotten, so a new process is a restart.
     pub(crate) has_lost_servers: bool,
+    /// The hash of the last session that each HTTP server has ended itself.
+    ended: BTreeMap<GrantId, [u8; 16]>,
 }
 
 impl ClientState {
@@ -108,6 +109,8 @@ impl MergedStream {
 pub(crate) struct ServerSession {
     pub(crate) part: GrantPart,
     pub(crate) opened: OnceCell<OpenedSession>,
+    /// The hash of the session before this one, if the server has ended that itself.
+    pub(crate) follows: Option<[u8; 16]>,
     used: Mutex<Moment>,
     pub(crate) stream: Mutex<ServerStream>,
     /// Held while the stream is being opened, so that a call can wait for it.
@@ -137,21 +140,20 @@ impl ClientSession {
             listed: None,
             qualified: BTreeSet::new(),
             has_lost_servers: false,
+            ended: BTreeMap::new(),
         });
         Arc::new(Self { grant, own, greeting, state })
-    }
-
-    fn is_shared(&self) -> bool {
-        self.own.upstream_id.starts_with(SHARED_PREFIX)
     }
 
     /// Its session with a server, which may still have to be opened.
     pub(crate) fn server(&self, part: &GrantPart, now: Moment) -> Arc<ServerSession> {
         let mut state = self.state.lock();
+        let follows = state.ended.get(&part.grant.id).copied();
         let new = || {
             Arc::new(ServerSession {
                 part: part.clone(),
                 opened: OnceCell::new(),
+                follows,
                 used: Mutex::new(now),
                 stream: Mutex::new(ServerStream::new(now)),
                 opening_stream: tokio::sync::Mutex::new(()),
@@ -184,7 +186,11 @@ impl ClientSession {
     pub(crate) fn forget(&self, server: &Arc<ServerSession>) {
         let mut state = self.state.lock();
         state.servers.retain(|_, it| !Arc::ptr_eq(it, server));
-        state.has_lost_servers |= server.part.grant.is_served_here();
+        if server.part.grant.is_served_here() {
+            state.has_lost_servers = true;
+        } else if let Some(ended) = server.opened.get().and_then(|it| it.session.as_ref()) {
+            state.ended.insert(server.part.grant.id, ended.hash());
+        }
         state.wake_listener();
     }
 }
@@ -212,8 +218,6 @@ struct SessionTable {
     sweep_from: Option<GrantId>,
     /// Sessions with servers that wait for their DELETE.
     ending: Vec<Arc<ServerSession>>,
-    /// Of shared sessions that were removed after they had a process.
-    forgotten: ForgottenGrants,
 }
 
 impl SessionTable {
@@ -272,11 +276,6 @@ impl SessionTable {
         }
         let mut state = session.state.lock();
         state.listener.take().inspect(|stream| stream.ended.cancel());
-        let had_process = state.has_lost_servers
-            || state.servers.values().any(|server| server.part.grant.is_served_here());
-        if had_process && session.is_shared() {
-            self.forgotten.insert(session.grant);
-        }
         let room = ENDING_MAX.saturating_sub(self.ending.len());
         self.ending.extend(std::mem::take(&mut state.servers).into_values().take(room));
     }
@@ -307,9 +306,6 @@ impl MergedSessions {
         }
         table.greetings_bytes += session.greeting.len();
         table.shrink_to(SESSIONS_MAX - 1);
-        if session.is_shared() && table.forgotten.may_contain(session.grant) {
-            session.state.lock().has_lost_servers = true;
-        }
         table.inserted += 1;
         let rank = (session.state.lock().activity(), table.inserted);
         table.by_activity.insert(rank, Arc::clone(&session));
@@ -329,13 +325,15 @@ impl MergedSessions {
     }
 
     /// Ends idle sessions. A server session with an in-flight call or an open stream has other
-    /// references, and stays. So does one with a process on this node, which has its own lifecycle.
+    /// references, and stays. So does one that may have state, and one with a process on this node,
+    /// which has its own lifecycle.
     pub(crate) fn sweep(&self, now: Moment) {
         let mut table = self.0.lock();
         for session in table.next_to_sweep() {
             let mut state = session.state.lock();
             let is_idle = |_: &GrantId, it: &mut Arc<ServerSession>| {
                 Arc::strong_count(it) == 1
+                    && it.part.grant.upstream.is_stateless()
                     && !it.part.grant.is_served_here()
                     && it.used.lock().after(SERVER_IDLE_MAX) < now
             };
@@ -380,22 +378,5 @@ mod tests {
             assert_eq!(table.by_grant.len(), left);
         }
         assert_eq!(table.greetings_bytes, 0);
-    }
-
-    #[test]
-    fn a_shared_session_that_expires_passes_its_loss_on_to_the_next_of_its_grant() {
-        let sessions = MergedSessions::default();
-        let now = Clock::default().moment();
-        let open = |grant: u8| {
-            let upstream_id = SHARED_PREFIX.to_owned();
-            let own = Session::new(upstream_id, String::new(), None);
-            sessions.insert(ClientSession::new(GrantId([grant; 12]), own, String::new(), now))
-        };
-        open(1).state.lock().has_lost_servers = true;
-        open(2);
-        sessions.sweep(now.after(2 * CLIENT_IDLE_MAX));
-        assert_eq!(sessions.len(), 0);
-        assert!(open(1).state.lock().has_lost_servers);
-        assert!(!open(2).state.lock().has_lost_servers);
     }
 }

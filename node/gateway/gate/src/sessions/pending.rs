@@ -71,6 +71,10 @@ impl<T> RecentRequests<T> {
         }
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.open.lock().by_age.len() >= self.max
+    }
+
     /// Removes a request and returns its value.
     pub(crate) fn take(&self, key: &RequestKey) -> Option<T> {
         let mut open = self.open.lock();

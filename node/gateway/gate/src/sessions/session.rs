@@ -82,6 +82,15 @@ pub(crate) struct PresentedSession {
     pub(crate) hello: Option<Arc<ClientHello>>,
 }
 
+/// A client of `/mcp/`, as the caller of one server.
+#[derive(Debug)]
+pub(crate) struct MergedCaller {
+    /// The client's own session.
+    pub(crate) own: Session,
+    /// The hash of its last session with the server, if the server has ended that itself.
+    pub(crate) ended: Option<[u8; 16]>,
+}
+
 impl From<Option<Session>> for PresentedSession {
     fn from(upstream: Option<Session>) -> Self {
         Self { upstream, hello: None }

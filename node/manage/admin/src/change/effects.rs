@@ -79,6 +79,7 @@ pub(crate) fn of_commands(
         let mut effects = SideEffects::default();
         for object in changed.iter().filter(|object| scope.shows(&before, object)) {
             effects.lines.extend(ended_counters(&before, trial.state(), object));
+            effects.lines.extend(kept_homes(&before, trial.state(), object));
             if !is_subject(&before, change, object, count(object.kind)) {
                 effects.add(&before, trial.state(), object);
             }
@@ -128,6 +129,18 @@ fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option
         after.server(&server.id).is_none() && before.grants_on(server.id).any(has_limits);
     has_ended.then(|| {
         format!("the counters of server {name} and its grants end; a successor's begin at 0")
+    })
+}
+
+/// Homes belong to the ID of a server too.
+fn kept_homes(before: &State, after: &State, object: &NamedObject) -> Option<String> {
+    let name = &object.name;
+    let server = before.server_by_name(name).filter(|_| object.kind == ObjectKind::Server)?;
+    (server.upstream.stdio().is_some() && after.server(&server.id).is_none()).then(|| {
+        format!(
+            "each node moves the homes of server {name} that have files to `programs/kept` in its \
+             data directory; a successor's homes begin empty"
+        )
     })
 }
 

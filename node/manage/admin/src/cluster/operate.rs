@@ -98,7 +98,9 @@ pub(crate) async fn diagnose(
     outage_check::check(&context.gateway).await;
     let findings = doctor::thorough(&context.probe, findings::fresh(&context).await).await;
     let state = context.replica.unscoped().copy();
-    let notes = respond::blocking(move || doctor::teams::notes(&state)).await?;
+    let folders = context.gateway.servers.stdio_folders().clone();
+    let notes = move || [doctor::teams::notes(&state), doctor::kept_homes(&folders)].concat();
+    let notes = respond::blocking(notes).await?;
     respond::object(StatusCode::OK, &Diagnoses { findings, notes }, None)
 }
 

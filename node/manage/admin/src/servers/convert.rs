@@ -1,27 +1,28 @@
 //! Converts a server between its stored form and its three forms in the admin API.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use uuid::Uuid;
 
-use tollbook_api::{
-    self as api, HeaderReference, ServerConfig, StdioOptions, StdioSandbox, StdioState,
-};
+use tollbook_api::{self as api, HeaderReference, ServerConfig, StdioOptions, StdioState};
+use tollbook_authoring::library::LibraryEntry;
 use tollbook_base::times;
+use tollbook_base::units::{read_duration, write_duration};
 use tollbook_control::config::StdioMode;
 use tollbook_control::oauth_expiry::connection_expiry;
-use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_control::{inherited, literal_keys};
 use tollbook_identity::oauth::broker;
 use tollbook_state::command::{
-    Connector, OnChange, ReachOrigin, ServerId, ServerOption, Statefulness, StdioOption, Transport,
-    Upstream,
+    Connector, OnChange, RELEASE_2_0, ReachOrigin, ServerId, ServerOption, Statefulness,
+    StdioOption, Transport, Upstream,
 };
 use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
+use tollbook_upstream::stdio::has_separate_homes;
 use tollbook_upstream::tls::PrivateCa;
 
-use super::sandbox::StdioConflict;
+use super::sandbox::{SandboxDefaults, StdioConflict};
 use super::{hooks, sandbox};
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
@@ -32,8 +33,16 @@ pub(super) fn upstream(
     new: api::ServerNew,
     old: Option<&Upstream>,
     mode: StdioMode,
+    cluster_version: u16,
 ) -> Result<Upstream, AdminApiError> {
-    let options = options(&new, old)?;
+    let timeout = timeout_seconds(&new, old)?;
+    let mut options = options(&new, old)?;
+    if new.stdio.is_none() {
+        let was_stateless = old.is_some_and(|old| old.url().is_some() && old.is_stateless());
+        let is_stateless = new.state.map_or(was_stateless, |it| it == StdioState::Stateless);
+        options.extend(is_stateless.then_some(ServerOption::Stateless));
+        options.extend(timeout.map(ServerOption::CallTimeout));
+    }
     let has_sandbox = new.sandbox.as_ref().is_some_and(|it| !it.is_unset());
     let transport = match new.transport {
         api::Transport::Http => Transport::Streamable,
@@ -45,9 +54,6 @@ pub(super) fn upstream(
         && options.is_empty();
     if old.is_some_and(|old| old.is_hooks() != new.hooks) {
         return Err(AdminApiError::ServerKind);
-    }
-    if new.stdio.is_none() && new.state.is_some_and(|state| !state.is_unknown()) {
-        return Err(StdioConflict::StateWithoutStdio.into());
     }
     if new.hooks {
         let has_address = new.url.is_some() || new.stdio.is_some() || has_sandbox;
@@ -85,7 +91,15 @@ pub(super) fn upstream(
             return Err(AdminApiError::StdioOff);
         }
         (None, Some(stdio)) if new.headers.is_empty() && is_plain => {
-            stdio_upstream(stdio, new.sandbox, new.state, old)?
+            // An older client does not send `sandbox`, and must not change a limit by that.
+            let wanted = new.sandbox.or_else(|| old.map(sandbox::shown)).unwrap_or_default();
+            let mut options =
+                sandbox::stored(wanted, SandboxDefaults { stdio: &stdio, old, mode })?;
+            // Older members cannot store the statement, so it counts as inherited.
+            options.retain(|it| cluster_version >= RELEASE_2_0 || !is_statement(it));
+            options.extend(statefulness(&stdio.command, new.state, old).map(StdioOption::State));
+            options.extend(timeout.map(StdioOption::CallTimeout));
+            stdio_upstream(stdio, options)
         }
         (Some(_), Some(_)) | (None, _) => return Err(AdminApiError::ServerShape),
     })
@@ -95,34 +109,69 @@ fn pairs(list: Vec<HeaderReference>) -> Vec<(String, String)> {
     list.into_iter().map(|of| (of.name, of.from)).collect()
 }
 
-/// An older client does not send `sandbox` or `state`, and must not remove a limit by that.
-fn stdio_upstream(
-    stdio: StdioOptions,
-    wanted: Option<StdioSandbox>,
-    state: Option<StdioState>,
-    old: Option<&Upstream>,
-) -> Result<Upstream, StdioConflict> {
-    let wanted = wanted.or_else(|| old.map(sandbox::shown));
-    let mut options = sandbox::stored(wanted.unwrap_or_default())?;
-    match state.or_else(|| old.map(stdio_state)).unwrap_or_default() {
-        StdioState::Unknown => {}
-        StdioState::Stateless => options.push(StdioOption::State(Statefulness::Stateless)),
-        StdioState::Stateful => options.push(StdioOption::State(Statefulness::Stateful)),
-    }
-    let (command, environment, writes) = (stdio.command, pairs(stdio.environment), stdio.writes);
-    Ok(if options.is_empty() {
+const fn is_statement(option: &StdioOption) -> bool {
+    matches!(option, StdioOption::Opened(_))
+}
+
+fn stdio_upstream(stdio: StdioOptions, options: Vec<StdioOption>) -> Upstream {
+    let StdioOptions { command, environment, writes } = stdio;
+    let environment = pairs(environment);
+    if options.is_empty() {
         Upstream::Stdio { command, environment, writes }
     } else {
         Upstream::Sandboxed { command, environment, writes, options }
-    })
+    }
+}
+
+/// What a request says, or else what the stored server or the library does.
+fn statefulness(
+    command: &[String],
+    wanted: Option<StdioState>,
+    old: Option<&Upstream>,
+) -> Option<Statefulness> {
+    let by_library =
+        |command: &[String]| LibraryEntry::of_command(command).is_some_and(|it| it.stateless);
+    let old_command = old.and_then(Upstream::stdio).map(|stdio| stdio.command);
+    // What the library said of the former command does not hold for the new one.
+    let stated = |state: &StdioState| {
+        *state != StdioState::Stateless || !old_command.is_some_and(by_library)
+    };
+    let former = old.filter(|_| old_command.is_some()).map(stdio_state);
+    match wanted.or_else(|| former.filter(stated)).unwrap_or_default() {
+        StdioState::Stateless => Some(Statefulness::Stateless),
+        StdioState::Stateful => Some(Statefulness::Stateful),
+        // A new entry in the library does not change a stored server.
+        StdioState::Unknown if former == Some(StdioState::Unknown) => None,
+        StdioState::Unknown => by_library(command).then_some(Statefulness::Stateless),
+    }
 }
 
 fn stdio_state(upstream: &Upstream) -> StdioState {
-    match upstream.stdio().and_then(|stdio| stdio.statefulness()) {
-        None => StdioState::Unknown,
-        Some(Statefulness::Stateless) => StdioState::Stateless,
-        Some(Statefulness::Stateful) => StdioState::Stateful,
+    let stateful = StdioOption::State(Statefulness::Stateful);
+    if upstream.is_stateless() {
+        StdioState::Stateless
+    } else if upstream.stdio().is_some_and(|stdio| stdio.options.contains(&stateful)) {
+        StdioState::Stateful
+    } else {
+        StdioState::Unknown
     }
+}
+
+fn timeout_seconds(
+    new: &api::ServerNew,
+    old: Option<&Upstream>,
+) -> Result<Option<u32>, StdioConflict> {
+    let timeout = match new.timeout.as_deref() {
+        None => old.and_then(Upstream::call_timeout),
+        Some("") => None,
+        Some(text) => Some(read_duration(text).unwrap_or_default()),
+    };
+    let seconds = |timeout: Duration| {
+        let seconds = u32::try_from(timeout.as_secs()).ok();
+        let seconds = seconds.filter(|seconds| *seconds > 0 && timeout.subsec_nanos() == 0);
+        seconds.ok_or(StdioConflict::Timeout)
+    };
+    timeout.map(seconds).transpose()
 }
 
 /// The options of `new`. An older client does not send them, so one that is absent keeps its value.
@@ -174,6 +223,7 @@ pub(super) fn request(
         stdio,
         sandbox: Some(wanted.sandbox.clone()),
         state: Some(wanted.state),
+        timeout: Some(wanted.timeout.clone().unwrap_or_default()),
         hooks: wanted.hooks,
         headers: references(&wanted.headers),
         transport: wanted.transport,
@@ -199,6 +249,7 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
         networks: upstream.networks().to_vec(),
         sandbox: sandbox::shown(upstream),
         state: stdio_state(upstream),
+        timeout: upstream.call_timeout().map(write_duration),
         hooks: upstream.is_hooks(),
         on_change: (!upstream.is_hooks()).then_some(on_change),
         ..ServerConfig::default()
@@ -211,6 +262,10 @@ pub(crate) fn config(upstream: &Upstream, on_change: OnChange) -> ServerConfig {
             ServerOption::PlainHttp(ReachOrigin::Stated) => config.plain_http = Some(true),
             // Files that had it would confirm it, although nobody has decided that.
             ServerOption::PlainHttp(ReachOrigin::Inherited) => {}
+            ServerOption::Stateless => config.state = StdioState::Stateless,
+            ServerOption::CallTimeout(_) => {
+                config.timeout = upstream.call_timeout().map(write_duration);
+            }
             ServerOption::ClientCertificate(name) => {
                 config.client_certificate = Some(name.to_string());
             }
@@ -254,7 +309,8 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         stdio,
         sandbox: sandbox::shown(upstream),
         state: stdio_state(upstream),
-        separate_homes: sandbox::has_separate_homes(upstream),
+        timeout: upstream.call_timeout().map(write_duration),
+        separate_homes: has_separate_homes(upstream),
         hooks: upstream.is_hooks(),
         endpoint: respond::endpoint(context, state, server.id),
         named_endpoint: is_mcp.then(|| respond::endpoint_at(context, &server.name)),
@@ -277,12 +333,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         revision: server.revision,
         created: times::time(server.created),
         failure: None,
-        warnings: failure
-            .into_iter()
-            .chain(expiry)
-            .chain(shared_home_warning(state, server))
-            .chain(inherited_findings(server))
-            .collect(),
+        warnings: failure.into_iter().chain(expiry).chain(inherited_findings(server)).collect(),
     }
 }
 
@@ -319,11 +370,11 @@ fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAu
 }
 
 pub(super) fn held(state: &State, server: ServerId) -> usize {
-    state.tools_of(server).filter(|tool| state.is_quarantined(tool)).count()
+    state.pins_of(server).filter(|tool| state.is_quarantined(tool)).count()
 }
 
 fn rejected(state: &State, server: ServerId) -> usize {
-    let held = state.tools_of(server).filter(|tool| state.is_quarantined(tool));
+    let held = state.pins_of(server).filter(|tool| state.is_quarantined(tool));
     held.filter(|tool| state.awaited(tool).is_some_and(|it| state.is_rejected(server, it.hash)))
         .count()
 }

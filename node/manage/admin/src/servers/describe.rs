@@ -32,7 +32,7 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
         item.widens = old.upstream != put.upstream || trust(mode) > trust(old_mode);
         if trust(mode) > trust(old_mode) {
             // The new mode can accept these quarantined definitions without a review.
-            for tool in state.tools_of(put.server) {
+            for tool in state.pins_of(put.server) {
                 for definition in state.waiting_of(tool) {
                     attach(&mut item, "unreviewed", &tool.name, definition);
                 }
@@ -43,7 +43,13 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
             // SSO rules and approvers' limits refer to servers by name.
             item.widens = true;
         } else if before == Some(after) && item.widens {
-            item.details.push("a value that is redacted here changes".to_owned());
+            let config = |upstream| convert::config(upstream, mode);
+            let detail = if config(&old.upstream) == config(&put.upstream) {
+                "a value that is redacted here changes"
+            } else {
+                "confirms the reach that the server has had since before the upgrade"
+            };
+            item.details.push(detail.to_owned());
         }
     }
     if old.is_none_or(|old| old.upstream != put.upstream) {
@@ -85,10 +91,11 @@ fn with_limits_in_words(config: &ServerConfig) -> Value {
     if let Some(all) = fields.as_object_mut().filter(|_| !config.command.is_empty())
         && let Value::Object(sandbox) = all.entry("sandbox").or_insert_with(|| json!({}))
     {
-        let StdioSandbox { network, reads, .. } = &config.sandbox;
-        for (name, limit) in [("network", network), ("reads", reads)] {
-            let shown = match limit.as_deref() {
-                None => StdioSandbox::NO_LIMIT.into(),
+        let limits = &config.sandbox;
+        for (name, limit) in [("network", limits.host_limit()), ("reads", limits.read_limit())] {
+            let shown = match limit {
+                None => StdioSandbox::ANY.into(),
+                Some([]) if name == "network" && limits.observe => "public hosts".into(),
                 Some([]) => StdioSandbox::NONE.into(),
                 Some(values) => values.into(),
             };
@@ -105,7 +112,7 @@ pub(crate) fn accepted(
     is_meant: impl Fn(&str, &[u8; 32]) -> bool,
 ) -> ToolHashes {
     let mut hashes = state.accepted_hashes(server);
-    for tool in state.tools_of(server) {
+    for tool in state.pins_of(server) {
         let waiting = state.waiting_of(tool).map(|one| one.hash);
         let meant = waiting.filter(|hash| is_meant(&tool.name, hash));
         hashes.entry(tool.name.clone()).or_default().extend(meant);
@@ -146,7 +153,7 @@ pub(crate) fn rejected(state: &State, server: ServerId, name: &str, hash: &[u8; 
     let details = vec![format!("reject the tool definition {}", hex(hash))];
     let mut item = item(Change, "server", name, details);
     item.widens = false;
-    for tool in state.tools_of(server) {
+    for tool in state.pins_of(server) {
         if let Some(definition) = state.definitions_of(tool).find(|one| one.hash == *hash) {
             attach(&mut item, "rejected", &tool.name, definition);
         }

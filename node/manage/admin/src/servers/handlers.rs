@@ -8,15 +8,15 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api as api;
+use tollbook_base::units::write_duration;
 use tollbook_control::doctor;
-use tollbook_control::stdio_homes::shared_home_warning;
 use tollbook_gate::tool_poll::survey;
-use tollbook_state::command::{Command, ServerId, Upstream};
+use tollbook_state::command::{Command, INSTRUCTIONS_NAME, ServerId, Upstream};
 use tollbook_state::{CommandResult, Server, State as ClusterState, limits};
 
 use super::convert::{held, inherited_findings, shown};
 use super::operations::{PlannedServer, find, unknown};
-use super::{describe, operations, processes};
+use super::{describe, operations};
 use crate::change::{effects, submit};
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
@@ -168,16 +168,27 @@ async fn tested(
             warnings: operations::warnings(upstream)
                 .into_iter()
                 .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
-                .chain(shared_home_warning(state, server))
+                .chain(capped_timeout(context, upstream))
                 .chain(inherited_findings(server))
-                .chain(processes::stateful_hint(state, server))
                 .chain(tool_warnings(state, server))
+                .chain(context.gateway.sessions.handshakes.extension_warnings(id))
                 .collect(),
             ..shown(context, state, server)
         })
     };
     // `None` if the server was removed in the meantime.
     context.replica.read(shown).ok_or_else(|| unknown(name))
+}
+
+fn capped_timeout(context: &AdminContext, upstream: &Upstream) -> Option<String> {
+    let longest = context.gateway.deadlines().longest_call();
+    (upstream.call_timeout()? > longest).then(|| {
+        format!(
+            "this node ends every call after {}, whatever the server's timeout; raise \
+             `timeouts.call_max` on each node",
+            write_duration(longest)
+        )
+    })
 }
 
 /// Warnings about a server's tool inventory.
@@ -190,7 +201,13 @@ pub(crate) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String
             "tools quarantined pending review: {held}; see `tollbook server tools {name} --diff`"
         ));
     }
-    if state.tools_of(*id).count() >= most {
+    if state.tool(*id, INSTRUCTIONS_NAME).is_some_and(|pin| state.is_quarantined(pin)) {
+        warnings.push(format!(
+            "the server's instructions have changed, and clients get the accepted ones; if they \
+             differ with each handshake, run `tollbook server set {name} --on-change text`"
+        ));
+    }
+    if state.pins_of(*id).count() >= most {
         warnings.push(format!(
             "the server has reached the limit of {most} pinned tools; no more can be accepted"
         ));

@@ -5,13 +5,14 @@ use url::Url;
 use uuid::Uuid;
 
 use tollbook_api as api;
+use tollbook_authoring::library::LibraryEntry;
 use tollbook_control::config::StdioSettings;
 use tollbook_control::literal_keys;
 use tollbook_policy::placeholders;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    Command, OAUTH, OnChange, RELEASE_2_0, ServerId, ServerPut, TOOL_CONTROL, ToolCommand,
-    Upstream, VAULT, is_plain_remote,
+    Command, OAUTH, OnChange, RELEASE_2_0, ServerId, ServerPut, StdioOption, TOOL_CONTROL,
+    ToolCommand, Upstream, VAULT, is_plain_remote,
 };
 use tollbook_state::{Server, State};
 use tollbook_upstream::Target;
@@ -42,7 +43,8 @@ pub(crate) fn put(
         return Err(AdminApiError::ServerNameTaken { name });
     }
     let wants_plain_http = new.plain_http;
-    let upstream = convert::upstream(new, old.map(|old| &old.upstream), stdio.mode)?;
+    let upstream =
+        convert::upstream(new, old.map(|old| &old.upstream), stdio.mode, state.version())?;
     // First, because other errors may quote a part of the definition.
     let (_, fields) = literal_keys::hidden(&upstream);
     if !fields.is_empty() {
@@ -140,7 +142,25 @@ pub(crate) fn warnings(upstream: &Upstream) -> Vec<String> {
     } else {
         None
     };
-    variables.chain(unencrypted(upstream)).chain(install).collect()
+    variables.chain(unencrypted(upstream)).chain(install).chain(missing_rights(upstream)).collect()
+}
+
+/// What the library knows a server to need, and its sandbox does not allow.
+fn missing_rights(upstream: &Upstream) -> Option<String> {
+    let stdio = upstream.stdio()?;
+    let entry = LibraryEntry::of_command(stdio.command)?;
+    let package = &entry.package;
+    let is_limited = stdio.network().is_some() || stdio.reads().is_some();
+    if entry.unix_sockets && is_limited && !stdio.options.contains(&StdioOption::UnixSockets) {
+        return Some(format!("{package} needs Unix sockets; allow them with `--unix-sockets`"));
+    }
+    let variable = entry.data_file_variable.as_ref()?;
+    stdio.environment.iter().all(|(name, _)| name != variable).then(|| {
+        format!(
+            "{package} would save its data among its code, which is read-only; give it a file \
+             with `--write DIR --env '{variable}: text:DIR/data'`"
+        )
+    })
 }
 
 /// The parts of a definition that would reach the server with a variable's name in place of its

@@ -4,11 +4,12 @@ use tollbook_api::ServerConfig;
 use tollbook_audit::unhex;
 use tollbook_control::inherited;
 use tollbook_state::command::{AdminCommand, Command, OnChange, ServerId, ToolHashes, Upstream};
-use tollbook_state::command::{ReachOrigin, TeamObject};
+use tollbook_state::command::{ReachOrigin, TeamObject, is_text_name};
 use tollbook_state::limits;
 use tollbook_upstream::routes::{Route, RouteError};
 use tollbook_upstream::secret::{Reference, Template};
 
+use super::sandbox::StdioConflict;
 use super::{convert, hooks, operations};
 use crate::declarative::plan::Planner;
 use crate::web::problem::{AdminApiError, SecretExposure};
@@ -74,6 +75,7 @@ impl Planner<'_> {
             ) => Some("url"),
             Err(AdminApiError::ServerInvalid(RouteError::Network { .. })) => Some("networks"),
             Err(AdminApiError::ServerInvalid(RouteError::Ca(_))) => Some("ca"),
+            Err(AdminApiError::ServerSandbox(StdioConflict::Timeout)) => Some("timeout"),
             Err(AdminApiError::ServerSandbox(_)) => Some("sandbox"),
             Ok(_) | Err(_) => None,
         };
@@ -137,7 +139,12 @@ impl Planner<'_> {
             }
         }
         let is_first = hashes.is_empty() && self.state.pinned_hashes(server).is_none();
-        if is_first || hashes != self.state.accepted_hashes(server) {
+        let accepted = self.state.accepted_hashes(server);
+        // Files that pin only tools say nothing about instructions and skills.
+        for (name, all) in accepted.iter().filter(|(name, _)| is_text_name(name)) {
+            hashes.entry(name.clone()).or_insert_with(|| all.clone());
+        }
+        if is_first || hashes != accepted {
             let actor = self.actor();
             self.push(AdminCommand::ToolsPin { actor, server, hashes });
         }

@@ -7,10 +7,9 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{ServerExits, ServerRestart};
-use tollbook_authoring::classify::selects_context;
 use tollbook_control::server_processes::{ProcessRequest, ask_all};
+use tollbook_state::Server;
 use tollbook_state::command::{Command, Permission, RoleAssignment, ServerId, Transport};
-use tollbook_state::{Server, State as ClusterState};
 
 use super::operations::find;
 use super::sandbox::StdioConflict;
@@ -74,17 +73,4 @@ pub(super) async fn restart(
     let ended = all.responses.iter().map(|response| response.ended).sum();
     let restart = ServerRestart { name, ended, silent_nodes: all.silent_nodes };
     respond::object(StatusCode::OK, &restart, None)
-}
-
-/// Suggests `--stateful` for a stdio server whose administrator has not said either way.
-pub(super) fn stateful_hint(state: &ClusterState, server: &Server) -> Option<String> {
-    server.upstream.stdio().filter(|stdio| stdio.statefulness().is_none())?;
-    let tool = state.tools_of(server.id).find(|tool| selects_context(&tool.name))?;
-    Some(format!(
-        "the tool `{}` seems to select what later calls act on, which a restart of the process \
-         would undo; to refuse the first call after a restart, run `tollbook server set {} \
-         --stateful`",
-        tool.name.escape_debug(),
-        server.name
-    ))
 }

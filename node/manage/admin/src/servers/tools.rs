@@ -18,7 +18,8 @@ use tollbook_authoring::recommend::{classify_all, recommend_for_hooks, recommend
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::times;
 use tollbook_state::command::{
-    ANNOTATIONS, AdminCommand, Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool, ToolCommand,
+    ANNOTATIONS, AdminCommand, Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool,
+    ToolCommand, is_text_name,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
@@ -53,7 +54,7 @@ async fn listed(
             server: server.name.clone(),
             on_change: state.inventory(server.id).on_change,
             hash: hex(&state.inventory_hash(server.id)),
-            tools: state.tools_of(server.id).filter_map(|tool| shown(state, tool)).collect(),
+            tools: state.pins_of(server.id).filter_map(|tool| shown(state, tool)).collect(),
             warnings: context
                 .gateway
                 .health
@@ -70,7 +71,9 @@ async fn listed(
         });
         let classified = classify_all(&Vec::from_iter(described));
         for (tool, found) in listed.tools.iter_mut().zip(classified) {
-            (tool.classes, tool.reasons) = (found.classes, found.reasons);
+            if !is_text_name(&tool.name) {
+                (tool.classes, tool.reasons) = (found.classes, found.reasons);
+            }
         }
         listed
     });
@@ -230,9 +233,9 @@ fn named_definitions(
     server: ServerId,
     asked: &Acceptance,
 ) -> Result<Vec<[u8; 32]>, AdminApiError> {
-    let all = state.tools_of(server).flat_map(|tool| state.definitions_of(tool));
+    let all = state.pins_of(server).flat_map(|tool| state.definitions_of(tool));
     let all: BTreeMap<_, _> = all.map(|one| (hex(&one.hash), one.hash)).collect();
-    let tools = state.tools_of(server).filter(|tool| asked.tools.contains(&tool.name));
+    let tools = state.pins_of(server).filter(|tool| asked.tools.contains(&tool.name));
     let mut named: BTreeSet<_> =
         tools.flat_map(|tool| state.waiting_of(tool)).map(|one| one.hash).collect();
     for digits in &asked.definitions {

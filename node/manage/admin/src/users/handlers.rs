@@ -17,11 +17,11 @@ use tollbook_state::is_unknown_claim;
 use tollbook_state::{
     CommandResult, Credential, Grant, State as ClusterState, UserKey, server_tokens,
 };
+use tollbook_upstream::stdio::has_separate_homes;
 
 use super::operations;
 use crate::change::submit::{self, check_version};
 use crate::credentials::handlers::shown;
-use crate::servers::sandbox::has_separate_homes;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};

@@ -86,8 +86,7 @@ impl SlowChecks {
 /// Blocks.
 fn scan(audit_log: &AuditLog, reloader: &Reloader) -> Vec<Diagnosis> {
     let state = audit_log.gateway.replica.copy();
-    let checks =
-        [users::check, scim::check, policies::check, servers::shared_homes, inherited::check];
+    let checks = [users::check, scim::check, policies::check, inherited::check];
     let mut found = Vec::from_iter(checks.into_iter().flat_map(|check| check(&state)));
     found.extend(servers::check_role(&state, audit_log.identity.config.archive.assumed_role()));
     found.extend(files::check_pending(reloader));

@@ -1,17 +1,18 @@
 //! Finds the upstream servers that do not work: from what the node has seen, and by connecting.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 
-use crate::stdio_homes::{shared_home_warning, users_of_shared_home};
 use tollbook_base::times::time;
 use tollbook_export::bucket::AwsRole;
 use tollbook_gate::gateway::Gateway;
 use tollbook_state::command::Upstream;
 use tollbook_state::{Micros, Server, State};
 use tollbook_upstream::routes::Route;
+use tollbook_upstream::stdio::StdioFolders;
 use tollbook_upstream::{ConnectFailure, with_causes};
 
 use crate::config::StdioMode;
@@ -99,11 +100,16 @@ pub(super) fn check_role(state: &State, role: Option<AwsRole>) -> Option<Diagnos
     (!names.is_empty()).then(|| Diagnosis::warning("archive", message))
 }
 
-pub(super) fn shared_homes(state: &State) -> Vec<Diagnosis> {
-    let is_shared = |server: &&Server| users_of_shared_home(state, server) > Some(1);
-    let shared = state.servers().filter(is_shared);
-    let warnings = shared.filter_map(|server| shared_home_warning(state, server));
-    warnings.map(|it| Diagnosis::warning("upstream", it)).collect()
+/// A note on the homes that this node has set aside. Blocks.
+pub fn kept_homes(folders: &StdioFolders) -> Vec<String> {
+    let note = |(folder, count): (PathBuf, usize)| {
+        format!(
+            "homes of removed stdio servers, users and grants that have files: {count}, in {}; no \
+             backup has them, so take out what you need, and then delete them",
+            folder.display()
+        )
+    };
+    folders.kept().map(note).into_iter().collect()
 }
 
 /// Why this node cannot reach a server, and what to do; none if it can.

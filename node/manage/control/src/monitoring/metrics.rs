@@ -48,7 +48,7 @@ pub fn text(senders: &Senders, findings: &[Diagnosis]) -> String {
 }
 
 fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
-    let tools = state.servers().flat_map(|server| state.tools_of(server.id));
+    let tools = state.servers().flat_map(|server| state.pins_of(server.id));
     let held = tools.filter(|tool| state.is_quarantined(tool));
     scrape.count(&table::TOOLS_HELD, &[], held.count() as u64);
     let calls = state.requests().map(|one| (one.status, one.until));

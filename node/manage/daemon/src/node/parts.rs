@@ -276,7 +276,7 @@ pub(super) fn gateway(
             means,
             Arc::clone(&broker) as Arc<dyn Broker>,
         ),
-        sessions: Sessions::new(config.node.id, session_key),
+        sessions: Sessions::new(config.node.id, session_key, clock.wall()),
         door,
         limits: config.limits.clone(),
         deadlines: config.deadlines,

@@ -294,8 +294,8 @@ pub(super) fn owner(command: UserSubcommand, output: Output) -> Result<Exit, Fai
             }
             if !removed.homes.is_empty() {
                 note(&format!(
-                    "Each node deletes the user's homes on {} within about ten seconds, or at its \
-                     next start.",
+                    "If the user's homes on {} have files, each node moves them to \
+                     `programs/kept` in its data directory. Delete them there.",
                     removed.homes.join(", ")
                 ));
             }

@@ -4,6 +4,7 @@ mod decisions;
 mod keys;
 mod server;
 mod setup;
+mod workspace;
 
 use std::path::PathBuf;
 

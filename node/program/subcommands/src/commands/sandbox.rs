@@ -33,6 +33,12 @@ pub(super) struct SandboxArgs {
     /// Readable directory
     #[arg(long = "read", requires = "limit_reads")]
     reads: Vec<PathBuf>,
+    /// Directory in which the server starts
+    #[arg(long)]
+    directory: Option<PathBuf>,
+    /// Do not filter the server's system calls
+    #[arg(long)]
+    unix_sockets: bool,
     /// Give the server a network namespace of its own
     #[arg(long)]
     limit_network: bool,
@@ -83,6 +89,8 @@ pub(super) fn run(given: SandboxArgs) -> Result<Exit, Failure> {
         writes: given.writes,
         reads: given.limit_reads.then_some(given.reads),
         network: given.limit_network.then_some(NetworkSpec { relay, ports }),
+        directory: given.directory,
+        has_unix_sockets: given.unix_sockets,
         package: given.package,
         task,
         command: given.command,

@@ -6,13 +6,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew};
-use tollbook_authoring::library::LibraryEntry;
 
 use self::options::ServerOptionArgs;
-use self::processes::StdioStateArgs;
+use self::processes::ServerCallArgs;
 use self::sandbox::StdioSandboxArgs;
 use self::versions::CurrentVersions;
-use super::{Exit, Failure, NodeArgs, Output, note, one_of, out, warn};
+use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
 
 mod connections;
 mod inventory;
@@ -31,7 +30,7 @@ pub(super) enum ServerCommand {
         tollbook server add github --url https://mcp.example/mcp \
         --header 'Authorization: stored:github'\n  \
         tollbook server add files --stdio --write /srv/docs -- mcp-files /srv/docs\n  \
-        tollbook server add maps --stdio --network maps.example.com --read none -- mcp-maps\n  \
+        tollbook server add maps --stdio --network maps.example.com -- mcp-maps\n  \
         tollbook server add built-in --hooks")]
     Add(Add),
     /// Change a server's settings; its grants and endpoint stay the same
@@ -40,7 +39,7 @@ pub(super) enum ServerCommand {
     /// unchanged.
     #[command(after_help = "Examples:\n  \
         tollbook server set github --url https://new.example/mcp\n  \
-        tollbook server set files --network none --read /srv/docs --home-per-user\n  \
+        tollbook server set files --network none --read /srv/docs\n  \
         tollbook server set github --without header")]
     Set(set::ServerSetArgs),
     /// List servers
@@ -135,9 +134,10 @@ pub(super) struct Add {
     #[arg(long, value_enum, default_value_t, conflicts_with = "stdio")]
     transport: Transport,
     /// For a stdio server, a host that it can reach (`HOST[:PORT]`, `*.DOMAIN`; by default port
-    /// 443), `none`, or `observe` to allow and record all hosts. For an HTTP server, a network
-    /// that its address must be in, such as `10.0.0.0/8`. Repeatable
-    #[arg(long = "network", value_name = "HOST|none|observe|CIDR")]
+    /// 443), `none`, `observe` to allow and record all public hosts, or `any` for the node's whole
+    /// network; by default, the hosts of its library entry, or else `observe`. For an HTTP server,
+    /// a network that its address must be in, such as `10.0.0.0/8`. Repeatable
+    #[arg(long = "network", value_name = "HOST|none|observe|any|CIDR")]
     networks: Vec<String>,
     #[command(flatten)]
     options: ServerOptionArgs,
@@ -148,7 +148,7 @@ pub(super) struct Add {
     /// Add a hooks server, which stands for the built-in tools of AI clients and has no settings
     #[arg(long, conflicts_with_all = ["url", "headers", "pass_headers", "transport", "networks",
         "ServerOptionArgs", "on_change", "stdio", "environment", "writes", "StdioSandboxArgs",
-        "StdioStateArgs", "command"])]
+        "ServerCallArgs", "command"])]
     hooks: bool,
     /// Run the command after `--` as a stdio server on each node
     #[arg(long, requires = "command")]
@@ -164,7 +164,7 @@ pub(super) struct Add {
     #[command(flatten)]
     sandbox: StdioSandboxArgs,
     #[command(flatten)]
-    state: StdioStateArgs,
+    calls: ServerCallArgs,
     /// Command and arguments of the stdio server; no shell is used
     #[arg(last = true, value_name = "COMMAND", requires = "stdio")]
     command: Vec<String>,
@@ -255,12 +255,6 @@ pub(super) fn run(server: ServerCommand, output: Output) -> Result<Exit, Failure
             let server: api::Server = node.client()?.delete(&["servers", &name])?;
             removed(&server, output)?;
             server.warnings.iter().for_each(|text| warn(text));
-            if server.stdio.is_some() {
-                note(
-                    "Each node deletes the server's homes within about ten seconds, or at its next \
-                     start.",
-                );
-            }
         }
     }
     Ok(Exit::Done)
@@ -270,9 +264,6 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
     let client = add.node.client()?;
     let (hosts, networks) =
         if add.stdio { (add.networks, Vec::new()) } else { (Vec::new(), add.networks) };
-    let entry = LibraryEntry::of_command(&add.command).filter(|_| hosts.is_empty());
-    // Also shown if the node rejects the server for its missing limit.
-    entry.and_then(LibraryEntry::network_hint).inspect(|hint| note(hint));
     let stdio = add.stdio.then_some(api::StdioOptions {
         command: add.command,
         environment: add.environment,
@@ -283,7 +274,8 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         url: add.url,
         stdio,
         sandbox: add.sandbox.of_new_server(hosts),
-        state: add.state.request(&[], api::StdioState::Unknown),
+        state: add.calls.state(&[]),
+        timeout: add.calls.timeout(&[]),
         hooks: add.hooks,
         headers: add.headers,
         transport: add.transport.into(),
@@ -300,6 +292,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         return show(&server, output);
     }
     let (place, shown) = (place(&server), out::server_endpoint(&server));
+    let sandbox = sandbox::rows(&server);
     let api::Server { id, name, url, endpoint, .. } = server;
     let added = AddedServer { id, name, url, endpoint };
     let rows = [
@@ -308,7 +301,7 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
         ("url", place),
         ("endpoint", shown),
     ];
-    out::object(output, &added, &rows)
+    out::object(output, &added, &[&rows[..], &sandbox].concat())
 }
 
 fn show_with_exits(args: ServerShowArgs, output: Output) -> Result<(), Failure> {
@@ -363,7 +356,7 @@ fn show_with(server: &api::Server, version: Option<String>, output: Output) -> R
     rows.extend(version.map(|version| ("version", version)));
     rows.extend(options::rows(server));
     rows.extend(sandbox::rows(server));
-    rows.extend(processes::state_row(server));
+    rows.extend(processes::rows(server));
     rows.extend(server.sign_in.clone().map(|url| ("sign-in", url)));
     if let Some(oauth) = &server.oauth {
         let said = format!("{} at {} for [{}]", oauth.status, oauth.issuer, oauth.scopes.join(" "));

@@ -9,10 +9,9 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Response, StatusCode};
 use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
-use uuid::Uuid;
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_commands::command::{CallId, ServerId};
+use tollbook_commands::command::{CallId, Handle, ServerId};
 use tollbook_mcp::{Era, Version};
 
 use super::egress::RelayResources;
@@ -83,6 +82,12 @@ pub struct SessionRequest {
     pub may_ask: ServerRequestFilter,
     /// Its ID in the audit log.
     pub call: Option<CallId>,
+    /// The task ID or request state that it presents.
+    pub handle: Option<Handle>,
+    /// Whether any process of the server does as well as the one that the caller had.
+    pub is_stateless: bool,
+    /// The ID of the session that it opens, if it is an `initialize`.
+    pub new_session: String,
     /// When the gateway received it.
     pub received: Moment,
     /// When its response is due.
@@ -190,13 +195,14 @@ impl Children {
         carried: &mut SentCredentials,
     ) -> Result<Handled, NotSent> {
         let mut request = ClientRequest::parse(&outgoing.body);
-        let session = session_of(backend, &outgoing, request.as_mut())?;
+        let session = session_of(backend, &outgoing, request.as_mut(), &context.new_session)?;
         let tenant = self.tenant(backend, owner, session.as_deref()).map_err(NotSent::Secret)?;
         carried.clone_from(&tenant.credentials);
         let Some(mut request) = request else {
             return self.handle_other(tenant, context, &outgoing, by).await.map(Handled::Answered);
         };
         request.call = context.call;
+        request.handle = context.handle;
         if let Backend::Stdio(stdio) = backend {
             self.settings().check(stdio)?;
         }
@@ -273,6 +279,8 @@ impl Children {
         loop {
             let demand = Demand {
                 purpose,
+                is_stateless: context.is_stateless,
+                handle: context.handle,
                 received: context.received,
                 deadline: context.deadline,
                 may_wait: self.clock.moment() < wait_until,
@@ -310,12 +318,12 @@ impl Children {
             owner,
             session: SessionName::new(owner, session),
             credentials: versions.collect::<Result<_, SecretError>>()?,
-            statefulness: match backend {
-                Backend::Events(_) => None,
-                Backend::Stdio(stdio) => stdio.statefulness,
-            },
             is_stream: matches!(backend, Backend::Events(_)),
         })
+    }
+
+    pub(crate) fn issuers(&self, handle: Handle) -> Vec<ProcessOwner> {
+        self.table.issuers(handle)
     }
 
     /// Stops all servers, and starts no more.
@@ -398,6 +406,7 @@ fn session_of(
     backend: Backend<'_>,
     outgoing: &Outgoing,
     request: Option<&mut ClientRequest<'_>>,
+    new_session: &str,
 ) -> Result<Option<String>, NotSent> {
     let header = |name| outgoing.headers.get(name)?.to_str().ok();
     if header(PROTOCOL_VERSION).and_then(Version::of).map(Version::era) == Some(Era::Modern) {
@@ -418,7 +427,7 @@ fn session_of(
             Ok(Some(session.to_owned()))
         }
         (Some(session), None) => Ok(Some(session.to_owned())),
-        (None, Some(_)) => Ok(Some(Uuid::new_v4().simple().to_string())),
+        (None, Some(_)) => Ok(Some(new_session.to_owned())),
         (None, None) => Err(refused(StatusCode::BAD_REQUEST, UNINITIALIZED)),
     }
 }

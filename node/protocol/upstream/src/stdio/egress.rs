@@ -282,7 +282,7 @@ impl Relay {
                 }
             }
         }
-        let networks = &self.hosts.private_networks;
+        let networks = &self.hosts.private_networks(host, port);
         // On the node, `localhost` may also mean `::1`, or nothing at all.
         let target = if host == LOCALHOST { "127.0.0.1" } else { host };
         let outside = match self.shared.pool.open_tunnel(target, port, networks).await {

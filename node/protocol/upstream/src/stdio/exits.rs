@@ -12,6 +12,7 @@ use tollbook_commands::command::{CallId, Micros, ServerId};
 use tollbook_commands::limits;
 
 use super::ProcessOwner;
+use super::advice::SandboxRefusal;
 use super::child::Child;
 use super::output::summary;
 
@@ -110,9 +111,10 @@ impl ChildExits {
         };
         tokio::time::timeout(CAUSE_WAIT, arrived).await.unwrap_or_default();
         let ChildExit { reason, stderr, .. } = last()?;
+        let advice = SandboxRefusal::guess(&stderr).map(|it| format!("; {it}")).unwrap_or_default();
         Some(match summary(&stderr) {
             stderr if stderr.is_empty() => format!("it {reason}"),
-            stderr => format!("it {reason}; stderr: {stderr}"),
+            stderr => format!("it {reason}; stderr: {stderr}{advice}"),
         })
     }
 }

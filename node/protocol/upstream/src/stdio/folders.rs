@@ -6,6 +6,7 @@
 //! | `users/SERVER/USER` | The home of one user, or of one grant without an owner |
 //! | `packages/SERVER/HASH` | A package, by the hash of the command that installs it |
 //! | `check` | An empty home for checks of the sandbox |
+//! | `kept` | Homes with files whose server, user or grant is gone. No node deletes them |
 //! | `removed` | Folders that are being deleted |
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use super::{ProcessOwner, StdioServer};
 
 const USERS: &str = "users";
 const PACKAGES: &str = "packages";
+const KEPT: &str = "kept";
 const REMOVED: &str = "removed";
 /// The home in which the gateway itself lists a server's tools.
 const GATEWAY: &str = "gateway";
@@ -42,6 +44,8 @@ pub struct ServerFolder {
     path: PathBuf,
     pub server: ServerId,
     pub purpose: FolderPurpose,
+    /// Its name in `kept`, if it is a home.
+    home_name: Option<String>,
 }
 
 /// What a server has a folder for.
@@ -93,15 +97,17 @@ impl StdioFolders {
                 let Ok(server) = Uuid::try_parse(&name).map(|id| ServerId(id.into_bytes())) else {
                     continue;
                 };
-                let folder = |path, purpose| ServerFolder { path, server, purpose };
-                for (name, path) in entries(&path).take_while(|_| !kind.is_empty()) {
-                    let purpose = match kind {
-                        USERS => home_purpose(&name),
-                        _ => Some(FolderPurpose::Package(name)),
-                    };
-                    found.extend(purpose.map(|purpose| folder(path, purpose)));
+                let folder =
+                    |path, purpose, home_name| ServerFolder { path, server, purpose, home_name };
+                for (inner, path) in entries(&path).take_while(|_| !kind.is_empty()) {
+                    if kind == USERS {
+                        let home_name = Some(format!("{name}_{inner}"));
+                        found.extend(home_purpose(&inner).map(|it| folder(path, it, home_name)));
+                    } else {
+                        found.push(folder(path, FolderPurpose::Package(inner), None));
+                    }
                 }
-                found.push(folder(path, FolderPurpose::Server));
+                found.push(folder(path, FolderPurpose::Server, kind.is_empty().then_some(name)));
             }
         }
         found
@@ -109,8 +115,12 @@ impl StdioFolders {
 
     /// Moves a folder out of the way, for [`Self::empty_trash`] to delete. It need not exist.
     pub(super) fn discard(&self, path: &Path) -> io::Result<()> {
-        let trash = self.0.join(REMOVED);
-        DirBuilder::new().recursive(true).mode(0o700).create(&trash)?;
+        self.move_to(path, REMOVED, &Uuid::new_v4().simple().to_string())
+    }
+
+    fn move_to(&self, path: &Path, folder: &str, name: &str) -> io::Result<()> {
+        let folder = self.0.join(folder);
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         // Moving and emptying a folder needs permissions that the server may have removed. The
         // server may still be running, so no symbolic link is followed.
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -118,16 +128,34 @@ impl StdioFolders {
             let opened = format!("/proc/self/fd/{}", folder.as_raw_fd());
             fs::set_permissions(opened, Permissions::from_mode(0o700))?;
         }
-        match fs::rename(path, trash.join(Uuid::new_v4().simple().to_string())) {
+        match fs::rename(path, folder.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             moved => moved,
         }
     }
 
-    /// Deletes these folders, and all that were discarded before. Blocks.
+    /// Deletes these folders, and all that were discarded before. A home with files is set aside
+    /// instead, because no backup has it. Blocks.
     pub fn remove(&self, folders: &BTreeSet<ServerFolder>) -> io::Result<()> {
+        // First, because a server's folder contains its users' homes.
+        for home in folders {
+            if let Some(name) = home.home_name.as_ref().filter(|_| has_files(&home.path)) {
+                // A user who was allowed again can have a second home.
+                let is_free = |name: &String| !self.0.join(KEPT).join(name).exists();
+                let numbered = (2..=u32::MAX).map(|number| format!("{name}_{number}"));
+                let name = [name.clone()].into_iter().chain(numbered).find(is_free);
+                self.move_to(&home.path, KEPT, &name.ok_or(io::ErrorKind::AlreadyExists)?)?;
+            }
+        }
         folders.iter().try_for_each(|it| self.discard(&it.path))?;
         self.empty_trash()
+    }
+
+    /// The folder with the homes that were set aside, and their number, if there are any. Blocks.
+    pub fn kept(&self) -> Option<(PathBuf, usize)> {
+        let folder = self.0.join(KEPT);
+        let count = entries(&folder).count();
+        (count > 0).then_some((folder, count))
     }
 
     /// Subfolders move up into the trash in turn, because a server chooses how deep they are, and
@@ -159,6 +187,14 @@ impl StdioFolders {
 /// Creates a home, unless it exists.
 pub(super) fn create_home(home: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(home.join(TEMPORARY))
+}
+
+/// Whether a home has more than its temporary files. One that cannot be read may have.
+fn has_files(home: &Path) -> bool {
+    match fs::read_dir(home) {
+        Ok(mut all) => all.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == TEMPORARY)),
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {

@@ -150,9 +150,12 @@ impl Launcher {
         let mut spec = self.spec(stdio, self.folders.home(stdio, holder))?;
         let path = variables.values.iter().rfind(|(name, _)| *name == "PATH");
         let path = path.map(|it| it.1.clone()).or_else(|| std::env::var_os("PATH"));
+        let of_project = stdio.directory.as_ref().map(|it| it.join("node_modules/.bin"));
         let is_on_machine = |package: &PackageCommand| {
             package.prefers_installed()
-                && find_executable(package.target.as_ref(), path.as_deref()).is_some()
+                && [path.as_deref(), of_project.as_deref().map(Path::as_os_str)]
+                    .into_iter()
+                    .any(|search| find_executable(package.target.as_ref(), search).is_some())
         };
         if let Some(package) = stdio.shared_package().filter(|it| !is_on_machine(it)) {
             let folder = self.folders.package(holder.server, &package);
@@ -212,6 +215,8 @@ impl Launcher {
             memory: self.settings.memory,
             writes: stdio.writes.clone(),
             reads: stdio.reads.clone(),
+            directory: stdio.directory.clone(),
+            has_unix_sockets: stdio.has_unix_sockets,
             network: None,
             package: None,
             task,
@@ -237,6 +242,8 @@ impl Launcher {
         let files = files.chain(INSTALLER_SETTINGS).map(PathBuf::from);
         spec.reads = stdio.is_limited().then(|| files.collect());
         (spec.writes, spec.command) = (Vec::new(), variables.filled_into(&package.installer()));
+        spec.directory = None;
+        spec.has_unix_sockets = false;
         let hosts = stdio.network.as_ref();
         let hosts = hosts.map(|hosts| hosts.with(&package.registries(texts())));
         let prepared =
@@ -312,11 +319,13 @@ fn command(spec: &SandboxSpec, variables: &[(&str, OsString)]) -> std::process::
     spec.secrets.iter().for_each(|path| option("--secret", path));
     spec.writes.iter().for_each(|path| option("--write", path));
     spec.reads.iter().flatten().for_each(|path| option("--read", path));
+    spec.directory.iter().for_each(|path| option("--directory", path));
     spec.package.iter().for_each(|path| option("--package", path));
     if let Some(NetworkSpec { relay, ports }) = &spec.network {
         relay.iter().for_each(|name| option("--relay", name));
         ports.iter().for_each(|port| option("--port", &port.to_string()));
     }
+    command.args(spec.has_unix_sockets.then_some("--unix-sockets"));
     command.args(spec.reads.as_ref().map(|_| "--limit-reads"));
     command.args(spec.network.as_ref().map(|_| "--limit-network"));
     command.args(match spec.task {
@@ -331,9 +340,20 @@ fn command(spec: &SandboxSpec, variables: &[(&str, OsString)]) -> std::process::
 
 /// Whether this system lets `tollbook confine` hide the data directory.
 fn can_hide(private: &Path) -> bool {
+    passes_check(private, None)
+}
+
+/// Whether this system lets a stdio server have a network of its own. Blocks.
+pub fn can_limit_network(data_directory: &Path) -> bool {
+    let private = data_directory.canonicalize();
+    private.is_ok_and(|private| passes_check(&private, Some(NetworkSpec::default())))
+}
+
+fn passes_check(private: &Path, network: Option<NetworkSpec>) -> bool {
     let spec = SandboxSpec {
         own: private.to_owned(),
         private: private.to_owned(),
+        network,
         task: SandboxTask::CheckHiding,
         command: vec!["true".to_owned()],
         ..SandboxSpec::default()

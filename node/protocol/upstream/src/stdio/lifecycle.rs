@@ -3,9 +3,13 @@
 //! This is a pure state machine: it has no clock, task or process. `table.rs` tells it what has
 //! happened, and carries out its effects.
 //!
-//! A process stays while it has a reason to: an open request, a request on its way, or state that a
-//! listening client relies on. Without one, it stops after the idle time, or when another session
-//! needs its slot. The session lives on, and its next request gets a new process.
+//! A process stays while it has a reason to: an open request, a request on its way, a task or a
+//! question that its client has to come back to, or state that a listening client relies on.
+//! Without one, it stops after the idle time, or when another session needs its slot. Listening
+//! protects it from that only for the idle time. The session lives on, and its next request gets a
+//! new process. If the former one had served a tool call, the next tool call is refused once.
+//!
+//! The gateway detects the loss of processes that ran on another node, or before this one started.
 
 mod backoff;
 mod records;
@@ -21,13 +25,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tollbook_base::clock::Moment;
-use tollbook_commands::command::Statefulness;
+use tollbook_commands::command::Handle;
 
 use self::backoff::StartBackoff;
 use self::records::{ChildPhase, ChildRecord, ChildUse, SessionRecord, StateLoss};
 pub(super) use self::terms::{
-    Assignment, ChildId, Demand, LifecycleEffect, RequestEnd, RequestPurpose, RestartNote,
-    SessionInterest, SessionName, StopReason, Tenant,
+    Assignment, ChildId, Demand, HandleReport, LifecycleEffect, RequestEnd, RequestPurpose,
+    RestartNote, SessionInterest, SessionName, StopReason, Tenant,
 };
 use super::forgotten::ForgottenGrants;
 use super::{GATEWAY_GRANT, ProcessLimit, ProcessOwner, StdioFailure};
@@ -43,6 +47,8 @@ const SESSIONS_MAX: usize = 65_536;
 const BRIEF_IDLE: Duration = Duration::from_secs(5);
 /// How long after a request a process is spared, because the next one often follows at once.
 const EVICTION_GRACE: Duration = Duration::from_millis(500);
+/// The least time for which a process waits for a user's answer, or for the next poll of a task.
+const HANDLE_WAIT: Duration = Duration::from_mins(15);
 /// The least time that a process gets to show that it is alive.
 const PING_WITHIN: Duration = Duration::from_secs(5);
 
@@ -60,7 +66,7 @@ pub(super) struct Lifecycle {
     limits: LifecycleLimits,
     children: BTreeMap<ChildId, ChildRecord>,
     sessions: BTreeMap<SessionName, SessionRecord>,
-    /// Of modern sessions that were forgotten before they were told of a loss.
+    /// Of sessions that were forgotten before they were told of a loss.
     forgotten: ForgottenGrants,
     backoff: StartBackoff,
     started: u64,
@@ -99,23 +105,44 @@ impl Lifecycle {
         demand: Demand,
         now: Moment,
     ) -> Result<Assignment, StdioFailure> {
-        let serving = self.serving(tenant, now);
+        let mut serving = self.serving(tenant, now);
         let is_modern = tenant.session.is_modern();
         let opens = matches!(demand.purpose, RequestPurpose::Open | RequestPurpose::Reopen);
         if serving.is_empty() && !is_modern && !opens {
             return Err(StdioFailure::Ended);
         }
-        if is_modern && self.forgotten.may_contain(tenant.owner.grant) {
-            self.session(&tenant.session).assume_earlier_process(tenant, now);
+        let may_be_forgotten = is_modern || demand.purpose == RequestPurpose::Reopen;
+        if may_be_forgotten && serving.is_empty() && self.forgotten.may_contain(tenant.owner.grant)
+        {
+            let session = self.session(&tenant.session);
+            if session.vacated.is_none() {
+                session.loss = Some(StateLoss::Untold);
+                session.assume_earlier_process(demand.is_stateless, now);
+            }
+        }
+        if let Some(handle) = demand.handle {
+            let has_issued = |id: &ChildId| {
+                self.children.get(id).is_some_and(|child| child.handles.contains_key(&handle))
+            };
+            match serving.iter().copied().find(has_issued) {
+                Some(issuer) => serving = vec![issuer],
+                // Such a server may have stored its tasks elsewhere.
+                None if demand.is_stateless => {}
+                None => {
+                    let is_call = demand.purpose == RequestPurpose::Call;
+                    return Err(StdioFailure::HandleGone { is_call });
+                }
+            }
         }
         if demand.purpose == RequestPurpose::Call
+            && !demand.is_stateless
             && let Some(session) = self.sessions.get_mut(&tenant.session)
-            && session.refuses_call(tenant, demand.received, now)
+            && session.refuses_call(demand.received, now)
         {
             return Err(StdioFailure::StateLost);
         }
         let has_room = |id: &&ChildId| self.children.get(id).is_some_and(|it| it.open < OPEN_MAX);
-        let may_spread = is_modern && tenant.statefulness != Some(Statefulness::Stateful);
+        let may_spread = is_modern && demand.is_stateless && demand.handle.is_none();
         let assignment = match serving.iter().find(has_room) {
             Some(id) => Assignment::Running(*id),
             None if serving.is_empty() || may_spread => self.start(tenant, demand, now)?,
@@ -164,6 +191,9 @@ impl Lifecycle {
         child.open = child.open.saturating_sub(1);
         child.open_work = child.open_work.saturating_sub(purpose.is_work().into());
         child.touched = now;
+        if purpose.is_work() {
+            child.worked = now;
+        }
         // A client that only pings and lists would otherwise keep its process all day.
         if purpose != RequestPurpose::Routine || child.usage != ChildUse::Connected {
             child.used = now;
@@ -190,6 +220,26 @@ impl Lifecycle {
         }
         self.review(id, now);
         note
+    }
+
+    /// A process has issued a task ID or a request state, or is done with one.
+    pub(super) fn note_handle(&mut self, id: ChildId, report: HandleReport, now: Moment) {
+        if let Some(child) = self.children.get_mut(&id) {
+            match report {
+                HandleReport::Open(handle) => {
+                    child.keep_for(handle, now.after(self.limits.idle.max(HANDLE_WAIT)));
+                }
+                // A client may ask again while the process lives.
+                HandleReport::Done(handle) => child.keep_for(handle, now),
+            }
+        }
+    }
+
+    /// The owners of the serving processes that have issued this task ID or request state.
+    pub(super) fn issuers(&self, handle: Handle) -> Vec<ProcessOwner> {
+        let serving = self.children.values().filter(|child| child.phase == ChildPhase::Serving);
+        let issuers = serving.filter(|child| child.handles.contains_key(&handle));
+        issuers.map(|child| child.tenant.owner).collect()
     }
 
     /// A process has responded to a request, or has reported progress on one.
@@ -252,7 +302,9 @@ impl Lifecycle {
         for id in self.children_of(name) {
             self.stop(id, StopReason::Closed, now);
         }
-        self.session(name).vacated = None;
+        let session = self.session(name);
+        session.vacated = None;
+        session.loss = None;
         self.forget_if_empty(name);
     }
 
@@ -285,7 +337,10 @@ impl Lifecycle {
         for id in self.select(|_| true) {
             self.review(id, now);
         }
-        for id in self.select(|child| self.is_spare(child) && self.idle_end(child) <= now) {
+        let is_idle = |child: &ChildRecord| {
+            self.idle_end(child) <= now && self.is_spare(child, now) && !self.is_listened_to(child)
+        };
+        for id in self.select(is_idle) {
             self.stop(id, StopReason::Idle, now);
         }
         if self.sessions.len() > SESSIONS_MAX {
@@ -295,7 +350,7 @@ impl Lifecycle {
                 !session.is_in_use() && session.vacated <= *oldest_kept
             };
             for (name, session) in self.sessions.extract_if(.., is_old) {
-                if name.is_modern() && session.loss == Some(StateLoss::Untold) {
+                if session.loss == Some(StateLoss::Untold) {
                     self.forgotten.insert(name.grant);
                 }
             }
@@ -326,7 +381,7 @@ impl Lifecycle {
         let session = self.session(&tenant.session);
         session.children.push(id);
         if demand.purpose == RequestPurpose::Reopen {
-            session.assume_earlier_process(tenant, now);
+            session.assume_earlier_process(demand.is_stateless, now);
         }
         let restarted = session.restart.map(|note| LifecycleEffect::Restarted(id, note));
         self.effects.extend(restarted);
@@ -344,7 +399,8 @@ impl Lifecycle {
         };
         // A poll ends its own session, and would fail if it were stopped between two requests.
         let is_leftover = |child: &ChildRecord| is_brief(child) && child.tenant.session.is_modern();
-        for id in self.select(|child| is_near(child) && is_leftover(child) && self.is_spare(child))
+        for id in
+            self.select(|child| is_near(child) && is_leftover(child) && self.is_spare(child, now))
         {
             self.stop(id, StopReason::Unused, now);
         }
@@ -381,13 +437,15 @@ impl Lifecycle {
         // The cheapest process to lose has no state, and has been idle longest. It is worth a short
         // wait if it is only starting or listing.
         let is_ready = |child: &ChildRecord| {
-            self.is_spare(child) && (!may_wait || child.touched.after(EVICTION_GRACE) <= now)
+            self.is_spare(child, now) && (!may_wait || child.touched.after(EVICTION_GRACE) <= now)
         };
         let is_spare_soon = |child: &ChildRecord| {
-            child.open_work == 0 && child.hung_at.is_none() && !self.is_kept(child)
+            child.open_work == 0 && child.hung_at.is_none() && !self.is_kept(child, now)
         };
         rivals.retain(|(_, child)| is_ready(child) || may_wait && is_spare_soon(child));
-        let cost = |child: &ChildRecord| (child.has_state(), !is_ready(child), child.touched);
+        let cost = |child: &ChildRecord| {
+            (child.has_state(), self.is_listened_to(child), !is_ready(child), child.touched)
+        };
         match rivals.into_iter().min_by_key(|(_, child)| cost(child)) {
             Some((id, child)) if is_ready(child) => Ok(Vacancy::Of(*id)),
             Some(_) => Ok(Vacancy::Soon),
@@ -399,9 +457,9 @@ impl Lifecycle {
         let Some(child) = self.children.get_mut(&id) else {
             return;
         };
-        let is_stateless = child.tenant.statefulness == Some(Statefulness::Stateless);
+        child.was_called |= demand.purpose == RequestPurpose::Call && !demand.is_stateless;
         let usage = match demand.purpose {
-            RequestPurpose::Call if is_stateless => ChildUse::Connected,
+            RequestPurpose::Call if demand.is_stateless => ChildUse::Connected,
             RequestPurpose::Call | RequestPurpose::Subscribe => ChildUse::Stateful,
             RequestPurpose::Listen | RequestPurpose::Work => ChildUse::Connected,
             // These count only once they have succeeded.
@@ -447,6 +505,9 @@ impl Lifecycle {
         let noticed = if name.is_modern() { ChildUse::Stateful } else { ChildUse::Connected };
         if let Some(session) = self.sessions.get_mut(name).filter(|_| child.usage >= noticed) {
             session.lose_process(RestartNote { reason, is_state_lost: child.has_state() }, now);
+            if child.was_called {
+                session.loss = Some(StateLoss::Untold);
+            }
         }
     }
 
@@ -464,19 +525,25 @@ impl Lifecycle {
     }
 
     /// Whether a listening client relies on the process's state.
-    fn is_kept(&self, child: &ChildRecord) -> bool {
+    fn is_listened_to(&self, child: &ChildRecord) -> bool {
         let session = self.sessions.get(&child.tenant.session);
         child.has_state() && session.is_some_and(|session| session.listeners > 0)
     }
 
-    /// Whether a process has no reason to stay. A silent one may be working on an abandoned call.
-    fn is_spare(&self, child: &ChildRecord) -> bool {
+    /// Whether a process without requests must not be evicted.
+    fn is_kept(&self, child: &ChildRecord, now: Moment) -> bool {
+        child.is_awaited(now)
+            || self.is_listened_to(child) && now < child.worked.after(self.limits.idle)
+    }
+
+    /// Whether a process may give up its slot. A silent one may be working on an abandoned call.
+    fn is_spare(&self, child: &ChildRecord, now: Moment) -> bool {
         let session = self.sessions.get(&child.tenant.session);
         child.phase == ChildPhase::Serving
             && child.open == 0
             && child.hung_at.is_none()
             && session.is_none_or(|session| session.claims == 0)
-            && !self.is_kept(child)
+            && !self.is_kept(child, now)
     }
 
     fn idle_end(&self, child: &ChildRecord) -> Moment {

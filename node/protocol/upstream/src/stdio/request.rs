@@ -15,11 +15,12 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use tollbook_base::clock::{Clock, Moment};
-use tollbook_mcp::methods::LISTEN;
+use tollbook_commands::command::Handle;
+use tollbook_mcp::methods::{LISTEN, TASKS_UPDATE};
 use tollbook_mcp::{sse, with_meta};
 
 use super::StdioFailure;
-use super::lifecycle::{RequestEnd, RequestPurpose};
+use super::lifecycle::{HandleReport, RequestEnd, RequestPurpose};
 use super::routing::{ClientRequest, RegisteredRequest, ServerAnswer, StdioMessage};
 use super::table::{RequestTicket, SessionGuard};
 use crate::headers::{EVENTS, JSON, SESSION_ID};
@@ -39,6 +40,8 @@ pub struct SentMessage {
     /// The request's ID as the server sees it.
     number: u64,
     messages: mpsc::Receiver<StdioMessage>,
+    /// The task ID or request state that a result ends, unless it names it again.
+    concludes: Option<Handle>,
     /// Set for `subscriptions/listen`.
     listening: Option<Box<SessionGuard>>,
     /// Ends the wait for an HTTP+SSE server's acknowledgment.
@@ -72,7 +75,9 @@ impl SentMessage {
         let settled = CancellationToken::new();
         // From here on, dropping this future withdraws the request.
         let is_awaited = settled.clone().drop_guard();
-        let mut sent = Self { ticket, number, messages, listening: None, _is_awaited: is_awaited };
+        let concludes = if request.method == TASKS_UPDATE { None } else { request.handle };
+        let mut sent =
+            Self { ticket, number, messages, concludes, listening: None, _is_awaited: is_awaited };
         if let Err(unsent) = child.input.send(&body, by, settled, child.clock).await {
             child.routing.lock().take_back(number);
             // A server that has stopped reading is hung too.
@@ -123,6 +128,13 @@ impl SentMessage {
 
     /// Closes the request, and returns the message for its client.
     fn conclude(&mut self, answer: ServerAnswer) -> Bytes {
+        if answer.is_result {
+            // While the request is open, nothing can evict its process.
+            let concluded = self.concludes.map(HandleReport::Done);
+            for report in concluded.into_iter().chain(answer.handles) {
+                self.ticket.note_handle(report);
+            }
+        }
         let end = if answer.is_result { RequestEnd::Succeeded } else { RequestEnd::Failed };
         let noted = self.ticket.finish(end).and_then(|note| {
             let note = json!({"reason": note.reason.name(), "stateLost": note.is_state_lost});

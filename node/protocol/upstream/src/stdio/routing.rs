@@ -8,14 +8,14 @@ use bytes::Bytes;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use tollbook_commands::command::CallId;
-use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, inspect};
+use tollbook_commands::command::{CallId, Handle};
+use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage, TaskState, inspect};
 use tollbook_mcp::methods::{LISTEN, TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{Era, Id, Version, edit, reply};
 
 use super::ServerRequestFilter;
 use super::envelope::EnvelopeScanner;
-use super::lifecycle::RequestPurpose;
+use super::lifecycle::{HandleReport, RequestPurpose};
 use super::request_ids::{IdPositions, number, reworded};
 use crate::ResponseReadError;
 
@@ -51,6 +51,7 @@ pub(super) struct ServerAnswer {
     pub(super) message: Bytes,
     /// False for a JSON-RPC error.
     pub(super) is_result: bool,
+    pub(super) handles: Vec<HandleReport>,
 }
 
 /// The result of routing a line from the server.
@@ -92,6 +93,8 @@ pub(super) struct ClientRequest<'b> {
     pub(super) purpose: RequestPurpose,
     /// Its ID in the audit log.
     pub(super) call: Option<CallId>,
+    /// The task ID or request state that it presents.
+    pub(super) handle: Option<Handle>,
     body: &'b [u8],
 }
 
@@ -192,7 +195,7 @@ impl<'b> ClientRequest<'b> {
             list if list.ends_with("/list") => RequestPurpose::Routine,
             _ => RequestPurpose::Work,
         };
-        Some(Self { id, method, purpose, call: None, body })
+        Some(Self { id, method, purpose, call: None, handle: None, body })
     }
 }
 
@@ -469,7 +472,10 @@ impl Routing {
             Some(part) => reworded(line, &mut [(part, request.id.token())]),
             None => line.clone(),
         };
-        request.last.send(StdioMessage::Last(Ok(ServerAnswer { message, is_result })));
+        let is_over = matches!(answer.task, Some(TaskState::Cancelled | TaskState::Ended(_)));
+        let report = if is_over { HandleReport::Done } else { HandleReport::Open };
+        let handles = answer.handed.iter().map(|text| report(Handle::of(text))).collect();
+        request.last.send(StdioMessage::Last(Ok(ServerAnswer { message, is_result, handles })));
         LineRoute::Response { is_result }
     }
 

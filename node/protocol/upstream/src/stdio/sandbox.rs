@@ -1,11 +1,12 @@
 //! `tollbook confine`: runs a stdio server in a sandbox and supervises it.
 //!
 //! The server cannot see the node's data directory or secret files. It cannot write outside the
-//! allowed paths, signal or trace outside processes, or gain privileges through `exec`. Optional
-//! limits also restrict its network and what it reads. The supervisor confines itself first, so it
-//! has no rights that the server could steal. It remains the parent of all descendants, even
-//! detached ones. It kills them all when the server exits, when the node asks or is gone, when they
-//! exceed the memory or process limit, and before they fill the disk that stores the audit log.
+//! allowed paths, signal or trace outside processes, or gain privileges through `exec`. Its network
+//! and what it reads are limited, unless its definition opens them. The supervisor confines itself
+//! first, so it has no rights that the server could steal. It remains the parent of all
+//! descendants, even detached ones. It kills them all when the server exits, when the node asks or
+//! is gone, when they exceed the memory or process limit, and before they fill the disk that stores
+//! the audit log.
 
 mod code;
 mod files;
@@ -61,6 +62,10 @@ pub struct SandboxSpec {
     pub writes: Vec<PathBuf>,
     /// The folders that the server may read, if that is limited.
     pub reads: Option<Vec<PathBuf>>,
+    /// Where the server starts, if not in its home. It may read this folder.
+    pub directory: Option<PathBuf>,
+    /// Whether the server does without the filter of system calls.
+    pub has_unix_sockets: bool,
     /// The server's own network, if it has one.
     pub network: Option<NetworkSpec>,
     /// The folder in which the node installs the package that the command names.
@@ -124,7 +129,7 @@ pub enum SandboxError {
     #[error(
         "this system cannot limit the server's network; allow user, mount and network namespaces \
          and netlink sockets, as the systemd drop-in and the AppArmor and seccomp profiles in \
-         `share/doc/tollbook/examples` do"
+         `share/doc/tollbook/examples` do, or open the network with `--network any`"
     )]
     Network(#[source] io::Error),
     /// The seccomp filter cannot be installed.
@@ -139,6 +144,9 @@ pub enum SandboxError {
     /// The server exceeded a limit.
     #[error(transparent)]
     Stopped(#[from] LimitExceeded),
+    /// The working directory is missing.
+    #[error("the server's directory `{}` does not exist on this node; create it", path.display())]
+    Directory { path: PathBuf },
     /// The command does not exist or is not executable.
     #[error("cannot start `{}`; check the path and its permissions", command.display())]
     Command { command: PathBuf, source: io::Error },
@@ -159,6 +167,9 @@ struct SandboxedCommand {
 /// Runs and supervises the server until it ends. Returns its exit code.
 pub fn sandbox(spec: &SandboxSpec) -> Result<u8, SandboxError> {
     let node = getppid();
+    if let Some(path) = spec.directory.as_ref().filter(|path| !path.is_dir()) {
+        return Err(SandboxError::Directory { path: path.clone() });
+    }
     let mut command = server_command(spec)?;
     set_child_subreaper(Some(getpid())).map_err(io::Error::from)?;
     for (resource, most) in
@@ -176,7 +187,9 @@ pub fn sandbox(spec: &SandboxSpec) -> Result<u8, SandboxError> {
         }
     };
     adapt_environment(spec, scratch.temporary, &mut command.environment);
+    let directory = spec.directory.as_ref().unwrap_or(&spec.own);
     let child = Command::new(&command.executable)
+        .current_dir(directory)
         .args(&command.arguments)
         .env_clear()
         .envs(&command.environment)
@@ -231,8 +244,9 @@ fn server_command(spec: &SandboxSpec) -> Result<SandboxedCommand, SandboxError> 
     }
     environment.extend(own);
     let Some(folder) = &spec.package else {
+        let directory = spec.directory.as_ref().filter(|_| executable.contains('/'));
         return Ok(SandboxedCommand {
-            executable: executable.into(),
+            executable: directory.map_or_else(|| executable.into(), |it| it.join(executable)),
             arguments: arguments.to_vec(),
             environment,
             package: None,
@@ -271,8 +285,10 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<ScratchSpa
     match &spec.reads {
         None => reads.push("/".into()),
         Some(listed) => {
-            let listed = listed.iter().filter(|it| !files::is_inside(it, &spec.writes));
-            reads.extend(listed.cloned().chain(code::needed_by(command, &writes)));
+            let listed = listed.iter().chain(&spec.directory);
+            reads.extend(listed.filter(|it| !files::is_inside(it, &spec.writes)).cloned());
+            let directory = spec.directory.as_ref().unwrap_or(&spec.own);
+            reads.extend(code::needed_by(command, directory, &writes));
         }
     }
     let mut visible = Vec::new();
@@ -302,6 +318,9 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<ScratchSpa
     let access = FileAccess { reads, package, writes, denied: visible };
     access.enforce().map_err(SandboxError::Kernel)?;
     if is_limited {
+        syscalls::drop_capabilities().map_err(SandboxError::Syscalls)?;
+    }
+    if is_limited && !spec.has_unix_sockets {
         syscalls::restrict().map_err(SandboxError::Syscalls)?;
     }
     if !files::controls(AccessFs::Truncate) {

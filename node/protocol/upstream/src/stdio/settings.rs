@@ -26,7 +26,7 @@ pub struct StdioSettings {
     pub memory: usize,
     /// A server that is idle for this long is stopped.
     pub idle: Duration,
-    /// Whether every server needs a network limit, a read limit and a home for each user.
+    /// Whether no server may open its sandbox, or reach hosts that it does not list.
     pub strict: bool,
 }
 
@@ -57,6 +57,7 @@ impl StdioSettings {
             (has_hosts, "`--network` with hosts or `none`"),
             (stdio.reads.is_some(), "`--read` with directories or `none`"),
             (stdio.has_home_per_user(), "`--home-per-user`"),
+            (!stdio.has_unix_sockets, "`--without unix-sockets`"),
         ];
         let missing = required.iter().filter(|(is_set, _)| self.strict && !is_set);
         let missing = Vec::from_iter(missing.map(|(_, flag)| *flag)).join(", ");

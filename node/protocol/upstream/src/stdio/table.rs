@@ -11,12 +11,13 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use tollbook_base::clock::{Clock, Moment};
+use tollbook_commands::command::Handle;
 
 use super::ProcessOwner;
 use super::child::Child;
 use super::lifecycle::{
-    Assignment, ChildId, Demand, Lifecycle, LifecycleEffect, LifecycleLimits, RequestEnd,
-    RequestPurpose, RestartNote, SessionInterest, SessionName, StopReason, Tenant,
+    Assignment, ChildId, Demand, HandleReport, Lifecycle, LifecycleEffect, LifecycleLimits,
+    RequestEnd, RequestPurpose, RestartNote, SessionInterest, SessionName, StopReason, Tenant,
 };
 use super::routing::{LineRoute, SessionStreams, StdioMessage};
 use crate::NotSent;
@@ -142,6 +143,10 @@ impl ChildTable {
         self.rows.lock().children.values().rfind(is_theirs).cloned()
     }
 
+    pub(super) fn issuers(&self, handle: Handle) -> Vec<ProcessOwner> {
+        self.rows.lock().lifecycle.issuers(handle)
+    }
+
     pub(super) fn hold(
         self: &Arc<Self>,
         tenant: Tenant,
@@ -262,6 +267,10 @@ impl RequestTicket {
             return None;
         }
         self.table.change(|rows, now| rows.lifecycle.finish(self.child.id, self.purpose, end, now))
+    }
+
+    pub(super) fn note_handle(&self, report: HandleReport) {
+        self.table.change(|rows, now| rows.lifecycle.note_handle(self.child.id, report, now));
     }
 
     /// Counts a `subscriptions/listen` as a listener from now on, and no longer as a request.

@@ -151,10 +151,9 @@ fn a_command_names_a_package_alone_with_a_version_or_in_a_path() {
 }
 
 #[test]
-fn unknown_hosts_are_not_suggested_as_no_network() {
-    let hint = |package| LibraryEntry::of_package(package).unwrap().network_hint();
-    assert_eq!(hint("mcp-server-fetch"), None);
-    assert!(hint("mcp-server-time").unwrap().contains("`--network none`"));
-    let flags = "`--network api.airtable.com --network content.airtable.com`";
-    assert!(hint("airtable-mcp-server").unwrap().contains(flags));
+fn unknown_hosts_are_not_taken_for_no_network() {
+    let hint = |package| LibraryEntry::of_package(package).unwrap().sandbox_hint();
+    assert!(hint("mcp-server-fetch").contains("reaches public hosts,"));
+    assert!(hint("mcp-server-time").contains("reaches no host,"));
+    assert!(hint("airtable-mcp-server").contains("api.airtable.com, content.airtable.com"));
 }

@@ -32,7 +32,6 @@ mod recommend;
 #[cfg(test)]
 mod roles;
 #[cfg(test)]
-mod selection;
 #[cfg(test)]
 mod sending;
 

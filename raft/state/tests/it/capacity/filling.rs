@@ -61,6 +61,7 @@ pub(super) fn filling(world: &mut World, bound: Bound, n: u8) -> Vec<Command> {
         }
         Bound::Removals => return vec![new_grant(n), parts::revoke(GrantId([b'a' + n; 12]))],
         Bound::Handles => Command::HandlesPut { grant: GRANT, handles: vec![handle] },
+        Bound::StateHolders => crate::holders::put(n),
         Bound::HookFacts => hooks::await_call(hooks::key(HookFactKind::Call, n.into())),
         Bound::Issuers => issuer(name),
         Bound::JoinTokens => Command::JoinTokenPut(join_token(n)),

@@ -39,6 +39,7 @@ impl Exchange<'_> {
         let mut first_failure = None;
         let terms = SendTerms {
             record: self.sent.record,
+            handle: self.sent.handle,
             received: self.sent.received,
             send_by,
             deadline: self.deadline,

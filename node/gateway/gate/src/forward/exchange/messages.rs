@@ -73,7 +73,8 @@ impl Exchange<'_> {
             if authorize(&gateway, &grant, &mut outgoing).is_err() {
                 return;
             }
-            let terms = SendTerms { record: None, received, send_by, deadline: send_by };
+            let terms =
+                SendTerms { record: None, handle: None, received, send_by, deadline: send_by };
             let sent = send(&gateway, &grant, &route, outgoing, terms, &mut Vec::new()).await;
             if let Ok(sent) = sent {
                 let answered = sent.response(send_by).await;

@@ -13,6 +13,7 @@ use tollbook_upstream::headers::AcceptedFormats;
 use tollbook_upstream::secret::SentCredentials;
 
 use crate::call::{Call, CallKind, again};
+use crate::pinned_content::PinnedContent;
 use crate::readers::Readers;
 
 /// A larger body is hashed at once, so that it is not held in memory while the server works.
@@ -25,11 +26,13 @@ pub(in crate::forward) struct SentParts {
     identity: OnceLock<CallIdentity>,
     /// The call and the index of its intent record, if it has one.
     pub(super) record: Option<(CallId, u64)>,
+    pub(super) handle: Option<Handle>,
     pub(super) received: Moment,
     pub(super) forms: AcceptedFormats,
     pub(in crate::forward) keeps_status: bool,
     /// Whether the response declares the server's capabilities.
     pub(in crate::forward) is_handshake: bool,
+    pub(in crate::forward) pinned: Option<Box<PinnedContent>>,
     /// Whether the request has no effects, so that it may be sent twice.
     pub(super) is_repeatable: bool,
     /// The tool whose lock ends the request, also of the call that a stream resumes.
@@ -44,15 +47,26 @@ enum CallIdentity {
 }
 
 impl SentParts {
-    pub(super) fn of(call: &Call, tool: Option<SmolStr>) -> Self {
+    pub(super) fn of(
+        call: &Call,
+        tool: Option<SmolStr>,
+        pinned: Option<Box<PinnedContent>>,
+    ) -> Self {
         Self {
             credentials: Mutex::default(),
             identity: OnceLock::new(),
             record: call.record(),
+            // A subscription may name the tasks of several processes, or some that have ended.
+            handle: if call.kind() == CallKind::Listen {
+                None
+            } else {
+                call.handles().first().copied()
+            },
             received: call.received(),
             forms: AcceptedFormats::taken(call.headers()),
             keeps_status: call.keeps_status,
             is_handshake: matches!(call.method(), "initialize" | "server/discover"),
+            pinned,
             is_repeatable: is_repeatable(call.method()),
             tool,
         }

@@ -6,13 +6,13 @@ use tollbook_audit::hex;
 use tollbook_mcp::ToolCall;
 use tollbook_policy::PolicyStack;
 use tollbook_state::command::{
-    Command, HookFact, HookFactKind, HookKey, InspectionSummary, Label, Labels, OutcomeField,
-    SetHolder, Status,
+    Command, Handle, HookFact, HookFactKind, HookKey, InspectionSummary, Label, Labels,
+    OutcomeField, SetHolder, Status,
 };
 
 use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
-use crate::call::{HookCallIdentity, handle};
+use crate::call::HookCallIdentity;
 use crate::commitments::{ReplyEvidence, WantedEvidence};
 use crate::grants::Grant;
 
@@ -43,7 +43,7 @@ impl Ledger {
         let key =
             HookKey::new(HookFactKind::Workspace, SetHolder::Grant(grant.id), session.as_bytes());
         let hash_of =
-            |path: &str| handle(&hex(&commit(secret, format!("{session}\0{path}").as_bytes())));
+            |path: &str| Handle::of(&hex(&commit(secret, format!("{session}\0{path}").as_bytes())));
         if self.fact(&key).is_none() {
             let (bytes, hash) = (u32::try_from(cwd.len()).unwrap_or(u32::MAX), hash_of(cwd));
             self.put_fact(key, Some(HookFact::Workspace { bytes, hash })).await?;

@@ -173,7 +173,7 @@ impl Ledger {
         self.put(&put).await
     }
 
-    pub(super) async fn put(&self, command: &Command) -> Result<(), Refusal> {
+    pub(crate) async fn put(&self, command: &Command) -> Result<(), Refusal> {
         let commit = self.replica.commit(command);
         match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Put { .. })) => Ok(()),

@@ -147,10 +147,10 @@ pub(super) fn inventories(state: &State) -> Vec<Command> {
     let inventories = state.servers().map(|server| {
         ToolCommand::InventoryRestore(
             state.inventory(server.id),
-            state.tools_of(server.id).cloned().collect(),
+            state.pins_of(server.id).cloned().collect(),
         )
     });
-    let tools = state.servers().flat_map(|server| state.tools_of(server.id));
+    let tools = state.servers().flat_map(|server| state.pins_of(server.id));
     let variants = tools.filter_map(|tool| state.variants(tool.server, &tool.name));
     let variants = variants.cloned().map(ToolCommand::VariantsRestore);
     let pins = state.servers().filter(|server| state.pinned_hashes(server.id).is_some());

@@ -1,5 +1,7 @@
 //! Shows each decision of `tollbook dev` as the audit log records it, with the next step.
 
+use std::cell::Cell;
+use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread;
 
@@ -9,21 +11,23 @@ use tollbook_base::times::time;
 use tollbook_evidence::calls::{CallLine, CallQuery, CallRow};
 use tollbook_evidence::fields::RecordFields;
 use tollbook_state::Micros;
+use tollbook_upstream::stdio::SandboxRefusal;
 
+use super::workspace::write_advice;
 use crate::client::AdminClient;
 use crate::commands::{Failure, out};
 
 const LINE_CHARS: usize = 400;
+const HTTPS: u64 = 443;
 const RECORDS_QUEUED: usize = 64;
-/// How runtimes word a file that the sandbox has refused, in lower case.
-const REFUSED_FILE: [&str; 5] =
-    ["eacces", "erofs", "permission denied", "read-only file system", "operation not permitted"];
 
 pub(super) struct DecisionFeed {
     pub(super) client: AdminClient,
     pub(super) server: Server,
     /// As a shell needs it.
     pub(super) dir: String,
+    /// Most errors have other causes, so `--write` is suggested without evidence only once.
+    pub(super) has_guessed: Cell<bool>,
 }
 
 impl DecisionFeed {
@@ -85,8 +89,13 @@ impl DecisionFeed {
                 Some((word, text, self.advice(result, status)))
             }
             ("connection", "deny") => {
-                let host = format!("{}:{}", record.host.as_deref()?, record.port?);
-                let next = format!("to allow it, start again with `--network {host}`");
+                // A refused name lookup has no port.
+                let host = format!("{}:{}", record.host.as_deref()?, record.port.unwrap_or(HTTPS));
+                let is_literal =
+                    host.starts_with("localhost:") || host.parse::<SocketAddr>().is_ok();
+                let is_private = record.reason.as_deref() == Some("private_address") && !is_literal;
+                let private = if is_private { " --private-network CIDR" } else { "" };
+                let next = format!("to allow it, start again with `--network {host}{private}`");
                 Some(("blocked", format!("a connection to {host}"), Some(next)))
             }
             (_, _) => None,
@@ -99,11 +108,15 @@ impl DecisionFeed {
             let name = &self.server.name;
             return Some(format!("see `tollbook server show {name} --stderr --dir {}`", self.dir));
         }
-        let result = result.to_lowercase();
-        let read = if self.server.sandbox.reads.is_some() { " or `--read DIR`" } else { "" };
-        REFUSED_FILE.iter().any(|words| result.contains(words)).then(|| {
-            format!("if the sandbox has refused that file, start again with `--write DIR`{read}")
-        })
+        // The result is JSON, in which a line break is escaped.
+        let result = result.replace("\\n", "\n");
+        let refusal = SandboxRefusal::guess(&result);
+        if refusal.is_none() && self.has_guessed.replace(true) {
+            return None;
+        }
+        let advice =
+            write_advice(&self.server, refusal).or_else(|| refusal.map(|it| it.to_string()))?;
+        Some(shown(&format!("{advice}, and start again"), LINE_CHARS).to_string())
     }
 
     /// The call with this ID, whose intent is not before the record `from`.

@@ -5,18 +5,15 @@ use std::path::Path;
 
 use clap::{ArgGroup, Args};
 
-use tollbook_api::{HeaderReference, ServerNew, StdioOptions};
+use tollbook_api::{HeaderReference, ServerNew, StdioOptions, StdioSandbox};
 use tollbook_authoring::library::LibraryEntry;
 use tollbook_verify::failure::CommandFailure;
 
+use super::workspace::{self, UserSetting};
 use crate::commands::Failure;
 use crate::commands::server::sandbox::StdioSandboxArgs;
 use crate::commands::server::{header, variable};
 
-/// What a package's installation needs behind a company's proxy or mirror.
-const INSTALLER_VARIABLES: &str = "SSL_CERT_FILE SSL_CERT_DIR NODE_EXTRA_CA_CERTS \
-    REQUESTS_CA_BUNDLE HTTPS_PROXY https_proxy NO_PROXY no_proxy NPM_CONFIG_REGISTRY \
-    npm_config_registry UV_DEFAULT_INDEX UV_INDEX_URL UV_NATIVE_TLS";
 /// Commands whose own name says nothing about the server.
 const LAUNCHERS: [&str; 10] =
     ["bash", "bunx", "node", "npx", "python", "python3", "run", "sh", "uv", "uvx"];
@@ -49,8 +46,9 @@ pub(super) struct DevServerArgs {
     /// Directory that the command may write to, beside its own home; repeatable
     #[arg(long = "write", value_name = "DIR", requires = "command")]
     writes: Vec<String>,
-    /// Limit the command to these hosts (`HOST[:PORT]`, `*.DOMAIN`), or to `none`; repeatable
-    #[arg(long = "network", value_name = "HOST|none", requires = "command")]
+    /// Host that the command can reach (`HOST[:PORT]`, `*.DOMAIN`), `none`, `observe` for all
+    /// public hosts, or `any`; repeatable [default: the hosts of its library entry, or `observe`]
+    #[arg(long = "network", value_name = "HOST|none|observe|any", requires = "command")]
     hosts: Vec<String>,
     #[command(flatten)]
     sandbox: StdioSandboxArgs,
@@ -101,34 +99,33 @@ impl DevServerArgs {
                 ..Default::default()
             });
         }
-        for name in INSTALLER_VARIABLES.split(' ') {
-            // An address with a password is a secret, which only `--env` passes on.
-            let value =
-                env::var(name).ok().filter(|value| !value.is_empty() && !value.contains('@'));
-            let is_given = self.environment.iter().any(|given| given.name == name);
-            self.environment
-                .extend(value.filter(|_| !is_given).map(|it| plain_variable(name, &it)));
-        }
         let directory = |path: &String| {
             let text = || usage(format!("`{path}` does not exist; create it, or correct the path"));
             absolute(path).ok_or_else(text)
         };
-        let mut sandbox = self.sandbox.of_new_server(self.hosts);
-        for path in sandbox.iter_mut().filter_map(|it| it.reads.as_mut()).flatten() {
-            *path = directory(path)?;
+        let mut sandbox = self.sandbox.of_new_server(self.hosts).unwrap_or_default();
+        sandbox.directory = Some(match &sandbox.directory {
+            Some(path) => directory(path)?,
+            None => workspace::current_directory()?,
+        });
+        let is_open = sandbox.reads == Some(StdioSandbox::any());
+        let named = sandbox.read_limit().unwrap_or_default().iter().map(directory);
+        let mut reads = named.collect::<Result<Vec<_>, _>>()?;
+        for UserSetting { name, value, readable } in workspace::settings() {
+            if self.environment.iter().all(|given| given.name != name) {
+                self.environment.push(plain_variable(name, &value));
+                reads.extend(readable.filter(|path| !reads.contains(path)));
+            }
         }
-        // The server starts in its own home, where a relative path would name something else.
-        let located = |word: &String| {
-            let is_path = word.contains(['/', '.']) && !word.starts_with('/');
-            is_path.then(|| absolute(word)).flatten().unwrap_or_else(|| word.clone())
-        };
+        if !is_open {
+            sandbox.reads = Some(reads);
+        }
         let stdio = StdioOptions {
-            command: self.command.iter().map(located).collect(),
+            command: self.command,
             environment: self.environment,
             writes: self.writes.iter().map(directory).collect::<Result<_, _>>()?,
         };
-        let sandbox = Some(sandbox.unwrap_or_default());
-        Ok(ServerNew { name, stdio: Some(stdio), sandbox, ..ServerNew::default() })
+        Ok(ServerNew { name, stdio: Some(stdio), sandbox: Some(sandbox), ..ServerNew::default() })
     }
 
     fn guessed_name(&self) -> String {
@@ -148,9 +145,7 @@ impl DevServerArgs {
     }
 }
 
-/// `None` if nothing is there. The last link is kept, as a virtual environment's `python` needs.
+/// `None` if nothing is there.
 fn absolute(path: &str) -> Option<String> {
-    let path = Path::new(path);
-    let whole = if path.is_dir() { path.canonicalize() } else { std::path::absolute(path) };
-    whole.ok().filter(|whole| whole.exists())?.into_os_string().into_string().ok()
+    Path::new(path).canonicalize().ok()?.into_os_string().into_string().ok()
 }

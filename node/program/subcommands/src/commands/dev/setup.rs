@@ -1,5 +1,6 @@
 //! The steps of `tollbook dev -- COMMAND`. They use the admin API, as an administrator would.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
@@ -9,16 +10,17 @@ use serde_json::json;
 
 use tollbook_api::{
     CaptureChange, CaptureStatus, Grant, GrantMade, GrantStatus, HealthReport, Policy,
-    PolicyApplied, Server, ServerNew, ServerRecommendation,
+    PolicyApplied, Server, ServerNew, ServerRecommendation, StdioSandbox,
 };
-use tollbook_authoring::library::LibraryEntry;
 use tollbook_base::clock::Clock;
+use tollbook_upstream::stdio::{SandboxRefusal, can_limit_network};
 use tollbook_verify::failure::CommandFailure;
 
 use super::decisions::DecisionFeed;
+use super::workspace::write_advice;
 use crate::client::{AdminClient, ClientError};
 use crate::commands::policy::recommend;
-use crate::commands::{Exit, Failure, NodeLocation, note, out};
+use crate::commands::{Exit, Failure, NodeLocation, note, out, warn};
 use crate::dev_gateway::DevPorts;
 use crate::dev_home::{LastStart, client_configuration, shell_word};
 
@@ -28,6 +30,8 @@ const POLLS_PER_NOTE: u32 = 20;
 const POLLS_MAX: u32 = 4 * 180;
 /// A slower response to adding a server means that the node has stopped waiting for its tools.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(4);
+/// Of the node's warnings, only those that name one of these flags matter for a first try.
+const RIGHTS: [&str; 2] = ["--unix-sockets", "--write"];
 
 pub(super) struct DevSetup {
     pub(super) server: ServerNew,
@@ -67,7 +71,8 @@ impl DevSetup {
         now.write(&self.dir)?;
         let dir = shell_word(&self.dir.to_string_lossy());
         out::text(&self.instructions(&server, &now, &dir))?;
-        DecisionFeed { client, server, dir }.follow(&place.client(|_| None)?, status.records)
+        let feed = DecisionFeed { client, server, dir, has_guessed: Cell::new(false) };
+        feed.follow(&place.client(|_| None)?, status.records)
     }
 
     /// Registers the server, and waits for its tools.
@@ -80,62 +85,70 @@ impl DevSetup {
         });
         let clock = Clock::default();
         let began = clock.moment();
-        let added: Server = match existing(client.get::<Server>(&path))? {
-            Some(former) => client.send(Method::PUT, &path, &self.with_limits_of(former))?,
-            None => client.send(Method::POST, &["servers"], &self.server)?,
+        let former = existing(client.get::<Server>(&path))?;
+        let request = self.request(former.as_ref());
+        let added: Server = match former {
+            Some(_) => client.send(Method::PUT, &path, &request)?,
+            None => client.send(Method::POST, &["servers"], &request)?,
         };
         let has_answered = clock.moment() < began.after(ANSWERED_WITHIN);
         for poll in 0..POLLS_MAX {
             let server: Server = client.get(&path)?;
             if let Some(why) = &server.failure {
-                return Err(self.unusable(why));
+                return Err(self.unusable(&server, why));
             } else if server.tools > 0 {
+                let names_a_right = |text: &&String| RIGHTS.iter().any(|it| text.contains(it));
+                added.warnings.iter().filter(names_a_right).for_each(|it| warn(it));
                 return Ok(server);
             } else if has_answered {
                 let why = added.warnings.first().map_or("the server lists no tools", |it| it);
-                return Err(self.unusable(why));
+                return Err(self.unusable(&server, why));
             } else if poll % POLLS_PER_NOTE == 0 {
                 let seconds = clock.moment().micros_since(began) / 1_000_000;
                 note(&format!("waiting for its tools, {seconds} s; it may be installing packages"));
             }
             thread::sleep(POLL_EVERY);
         }
-        Err(self.unusable("the server has listed no tools within three minutes"))
+        Err(self.unusable(&added, "the server has listed no tools within three minutes"))
     }
 
-    /// A start without a limit's flag must not lift the limit of an earlier start.
-    fn with_limits_of(&self, former: Server) -> ServerNew {
+    /// The flags of this start decide the sandbox, but their absence lifts no earlier limit.
+    fn request(&self, former: Option<&Server>) -> ServerNew {
         let mut server = self.server.clone();
-        if let Some(sandbox) = &mut server.sandbox {
-            let given = sandbox.clone();
-            sandbox.reads = given.reads.clone().or(former.sandbox.reads);
-            sandbox.home_per_user |= former.sandbox.home_per_user;
-            if given.network.is_none() && !given.observe {
-                sandbox.network = former.sandbox.network;
-                sandbox.observe = former.sandbox.observe;
-                sandbox.private_networks = former.sandbox.private_networks;
+        let Some(sandbox) = &mut server.sandbox else {
+            return server;
+        };
+        if sandbox.network.is_some() || sandbox.observe {
+            return server;
+        }
+        let limit = former.map(|former| &former.sandbox);
+        if let Some(limit) = limit.filter(|it| it.host_limit().is_some() && !it.observe) {
+            sandbox.network.clone_from(&limit.network);
+            if sandbox.private_networks.is_empty() {
+                sandbox.private_networks.clone_from(&limit.private_networks);
             }
-            if *sandbox != given {
-                note("It keeps the limits of its last start. Other flags or `--dir` replace them.");
-            }
+            note("It keeps the hosts of its last start. `--network` or `--dir` replaces them.");
+        } else if !can_limit_network(&self.dir) {
+            warn("this system forbids namespaces, so the server can reach the whole network");
+            sandbox.network = Some(StdioSandbox::any());
+            sandbox.private_networks.clear();
         }
         server
     }
 
-    fn unusable(&self, why: &str) -> Failure {
-        let next = match &self.server.stdio {
+    fn unusable(&self, server: &Server, why: &str) -> Failure {
+        let next = match &server.stdio {
             Some(_) => {
-                "Check that the command runs an MCP server on stdio. It gets only the variables \
-                 of `--env`, starts in a home of its own, and can write only there and to the \
-                 directories of `--write`."
+                "Check that the command runs an MCP server on stdio, with only these rights:"
             }
             None => "Check that the server runs at this URL, and pass its token with `--header`.",
         };
-        let is_limited = self.server.sandbox.as_ref().is_some_and(|it| it.network.is_some());
-        let mirror = "\nWith `--network`, a package registry or mirror at a private address also \
-                      needs `--private-network CIDR`.";
-        let mirror = if is_limited { mirror } else { "" };
-        CommandFailure::new("TB-DEV", Exit::Failed, format!("{why}\n{next}{mirror}")).into()
+        // The node joins the lines of the server's stderr.
+        let why = why.replace(" | ", "\n  | ");
+        let advice = write_advice(server, SandboxRefusal::guess(&why));
+        let advice = advice.map(|it| format!("hint: {it}\n")).unwrap_or_default();
+        let text = format!("{why}\n{advice}{next}\n{}", sandbox_lines(server));
+        CommandFailure::new("TB-DEV", Exit::Failed, text.trim_end().to_owned()).into()
     }
 
     fn apply_policy(&self, client: &AdminClient) -> Result<(), Failure> {
@@ -208,21 +221,28 @@ fn sandbox_lines(server: &Server) -> String {
         let paths = paths.iter().map(|path| shell_word(path));
         Vec::from_iter([first.to_owned()].into_iter().chain(paths)).join(", ")
     };
-    let reads = match &server.sandbox.reads {
-        Some(paths) => listed("its code, what it writes", paths),
-        None => {
-            "every file that you can, except the gateway's (limit it with --read DIR)".to_owned()
+    let sandbox = &server.sandbox;
+    let reads = match sandbox.read_limit() {
+        Some(paths) => {
+            let paths = Vec::from_iter(sandbox.directory.iter().chain(paths).cloned());
+            format!("{} (add to it with --read DIR)", listed("its code, what it writes", &paths))
         }
+        None => "every file that you can, except the gateway's".to_owned(),
     };
-    let needs_none = LibraryEntry::of_command(&stdio.command)
-        .is_some_and(|entry| entry.hosts.as_ref().is_some_and(Vec::is_empty));
-    let reaches = match server.sandbox.network.as_deref() {
-        _ if server.sandbox.observe => "any host, and its connections are recorded".to_owned(),
-        None if needs_none => "any host, but needs none (enforce that with --network none)".into(),
-        None => "any host (limit it with --network HOST)".to_owned(),
+    let public = "public hosts, which are recorded";
+    let mut reaches = match sandbox.host_limit() {
+        None => "any host, and this machine's services".to_owned(),
+        Some([]) if sandbox.observe => public.to_owned(),
         Some([]) => "no host".to_owned(),
+        Some(hosts) if sandbox.observe => format!("{}, {public}", hosts.join(", ")),
         Some(hosts) => hosts.join(", "),
     };
+    if sandbox.unix_sockets {
+        reaches.push_str(", and Unix sockets");
+    }
+    if sandbox.host_limit().is_some() {
+        reaches.push_str(" (change it with --network HOST)");
+    }
     let command = Vec::from_iter(stdio.command.iter().map(|word| shell_word(word))).join(" ");
     let names = Vec::from_iter(stdio.environment.iter().map(|variable| variable.name.clone()));
     format!(

@@ -270,7 +270,7 @@ pub(super) fn library(asked: &LibraryArgs, output: Output) -> Result<Exit, Failu
     }
     print_entry(entry.policy(asked.read_only).map_err(unwritable)?, asked, output)?;
     note(&format!("It lists the tools of {} {}.", entry.package, entry.version));
-    entry.network_hint().inspect(|hint| note(hint));
+    note(&entry.sandbox_hint());
     entry.notes.iter().for_each(|text| note(text));
     Ok(Exit::Done)
 }

@@ -81,8 +81,8 @@ pub(super) fn run(args: ServerConnectionsArgs, output: Output) -> Result<(), Fai
     })?;
     note_missing_history(&client, times.from);
     let connections = Vec::from_iter(rows.into_values().flat_map(BTreeMap::into_values));
-    let is_recorded = server.sandbox.observe || server.sandbox.network.is_some();
-    let listed = server.sandbox.network.as_deref().unwrap_or_default();
+    let is_recorded = server.sandbox.host_limit().is_some();
+    let listed = server.sandbox.host_limit().unwrap_or_default();
     let (hosts, is_complete) = allowlist(listed, &connections);
     if !is_complete {
         warn("the command lacks some observed hosts, which were too many or have no valid name");

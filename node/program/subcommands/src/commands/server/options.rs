@@ -30,17 +30,19 @@ pub(super) struct ServerOptionArgs {
 pub(super) enum ServerListSetting {
     Ca,
     ClientCertificate,
+    Directory,
     Env,
     Header,
-    HomePerUser,
     Network,
     PassHeader,
     PlainHttp,
     PrivateNetwork,
     Read,
+    SharedHome,
     SignRequests,
-    Stateful,
     Stateless,
+    Timeout,
+    UnixSockets,
     Write,
 }
 

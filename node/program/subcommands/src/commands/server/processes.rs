@@ -1,4 +1,4 @@
-//! A server's processes: `--stateless` and `--stateful`, the last exits in `server show`, and
+//! A server's processes: `--stateless` and `--timeout`, the last exits in `server show`, and
 //! `server restart`.
 
 use clap::Args;
@@ -6,49 +6,46 @@ use http::Method;
 use serde_json::json;
 
 use tollbook_api::{Server, ServerExits, ServerRestart, StdioState, Transport};
+use tollbook_upstream::stdio::SandboxRefusal;
 
 use super::options::ServerListSetting;
 use crate::client::{AdminClient, ClientError};
 use crate::commands::{Exit, Failure, Output, out, warn};
 
 #[derive(Args, Debug)]
-pub(super) struct StdioStateArgs {
-    /// The stdio server remembers nothing between calls: stop an idle process even while its client
-    /// is connected
-    #[arg(long, conflicts_with_all = ["url", "stateful"])]
+pub(super) struct ServerCallArgs {
+    /// The server remembers nothing between calls: stop an idle process even while its client is
+    /// connected, and refuse no call after a restart
+    #[arg(long)]
     stateless: bool,
-    /// The stdio server's calls depend on earlier ones: refuse the first call after a restart
-    #[arg(long, conflicts_with = "url")]
-    stateful: bool,
+    /// How long this server has for a call, such as `30s`, up to `timeouts.call_max` [default:
+    /// `timeouts.call`]
+    #[arg(long, value_name = "DURATION")]
+    timeout: Option<String>,
 }
 
-impl StdioStateArgs {
+impl ServerCallArgs {
     /// `None` if the setting stays the same.
-    pub(super) fn request(
-        &self,
-        removed: &[ServerListSetting],
-        former: StdioState,
-    ) -> Option<StdioState> {
-        let is_removed = match former {
-            StdioState::Unknown => false,
-            StdioState::Stateless => removed.contains(&ServerListSetting::Stateless),
-            StdioState::Stateful => removed.contains(&ServerListSetting::Stateful),
-        };
-        match self {
-            Self { stateless: true, .. } => Some(StdioState::Stateless),
-            Self { stateful: true, .. } => Some(StdioState::Stateful),
-            Self { .. } => is_removed.then_some(StdioState::Unknown),
+    pub(super) fn state(&self, removed: &[ServerListSetting]) -> Option<StdioState> {
+        if self.stateless {
+            return Some(StdioState::Stateless);
         }
+        // `Unknown` would leave it to the library.
+        removed.contains(&ServerListSetting::Stateless).then_some(StdioState::Stateful)
+    }
+
+    /// `None` if the setting stays the same.
+    pub(super) fn timeout(&self, removed: &[ServerListSetting]) -> Option<String> {
+        self.timeout
+            .clone()
+            .or_else(|| removed.contains(&ServerListSetting::Timeout).then(String::new))
     }
 }
 
-pub(super) fn state_row(server: &Server) -> Option<(&'static str, String)> {
-    let word = match server.state {
-        StdioState::Unknown => return None,
-        StdioState::Stateless => "stateless",
-        StdioState::Stateful => "stateful",
-    };
-    Some(("state", word.to_owned()))
+/// The table rows of these settings.
+pub(super) fn rows(server: &Server) -> impl Iterator<Item = (&'static str, String)> {
+    let state = (server.state == StdioState::Stateless).then(|| ("state", "stateless".to_owned()));
+    state.into_iter().chain(server.timeout.clone().map(|timeout| ("timeout", timeout)))
 }
 
 pub(super) fn last_exits(
@@ -92,6 +89,8 @@ pub(super) fn print_exits(name: &str, all: &ServerExits) -> Result<(), Failure> 
             // The bar keeps the server's text apart from the command's own.
             Some(stderr) => {
                 stderr.lines().try_for_each(|line| out::line(&format!("  | {line}")))?;
+                SandboxRefusal::guess(stderr)
+                    .map_or(Ok(()), |advice| out::line(&format!("  {advice}")))?;
             }
             None if exit.after_call => out::line(&format!(
                 "  Its stderr may repeat arguments. It is in that node's process log, and an \

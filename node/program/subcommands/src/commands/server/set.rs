@@ -6,7 +6,7 @@ use http::Method;
 use tollbook_api::{self as api, HeaderReference, OnChange, ServerNew, StdioOptions};
 
 use super::options::{ServerListSetting, ServerOptionArgs};
-use super::processes::StdioStateArgs;
+use super::processes::ServerCallArgs;
 use super::sandbox::StdioSandboxArgs;
 use super::{Failure, NodeArgs, Output, Transport, header, one_of, show, warn};
 
@@ -40,7 +40,7 @@ struct ServerChanges {
     transport: Option<Transport>,
     /// Host that a stdio server can reach, or network that an HTTP server's address must be in; see
     /// `server add`; repeatable
-    #[arg(long = "network", value_name = "HOST|none|observe|CIDR")]
+    #[arg(long = "network", value_name = "HOST|none|observe|any|CIDR")]
     networks: Vec<String>,
     #[command(flatten)]
     options: ServerOptionArgs,
@@ -60,7 +60,7 @@ struct ServerChanges {
     #[command(flatten)]
     sandbox: StdioSandboxArgs,
     #[command(flatten)]
-    state: StdioStateArgs,
+    calls: ServerCallArgs,
     /// Clear this setting; repeatable
     #[arg(long, value_enum, value_name = "SETTING")]
     without: Vec<ServerListSetting>,
@@ -123,7 +123,8 @@ fn changed(set: ServerChanges, options: ServerNew, mut server: api::Server) -> S
         hooks: server.hooks,
         stdio,
         sandbox: set.sandbox.request(hosts, &set.without, &server.sandbox),
-        state: set.state.request(&set.without, server.state),
+        state: set.calls.state(&set.without),
+        timeout: set.calls.timeout(&set.without),
         headers: instead(set.headers, server.headers, without(ServerListSetting::Header)),
         transport: set.transport.map_or(server.transport, Into::into),
         networks: instead(networks, server.networks, without(ServerListSetting::Network)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use url::Host;
 
 use tollbook_commands::command::NetworkLimit;
@@ -21,7 +21,7 @@ pub(super) const NAME_BYTES_MAX: usize = 253;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::stdio) struct HostList {
     hosts: Vec<ListedHost>,
-    pub(super) private_networks: Vec<IpNet>,
+    private_networks: Vec<IpNet>,
     /// Whether hosts that are not listed are reachable too.
     pub(in crate::stdio) observes: bool,
 }
@@ -31,6 +31,8 @@ struct ListedHost {
     /// A name in lower case, a suffix that starts with a dot, or an IPv4 address.
     name: String,
     port: u16,
+    /// Whether the host may have any address.
+    may_be_private: bool,
 }
 
 /// Why a network limit is rejected.
@@ -66,11 +68,23 @@ impl HostList {
         })
     }
 
-    /// This list with further hosts. Those that are invalid are left out.
-    pub(in crate::stdio) fn with(&self, hosts: &[String]) -> Self {
+    /// This list with an installer's registries, which are often a company's private mirrors.
+    /// Those that are invalid are left out.
+    pub(in crate::stdio) fn with(&self, registries: &[String]) -> Self {
         let mut list = self.clone();
-        list.hosts.extend(hosts.iter().filter_map(|text| ListedHost::parse(text)));
+        let registries = registries.iter().filter_map(|text| ListedHost::parse(text));
+        list.hosts.extend(registries.map(|host| ListedHost { may_be_private: true, ..host }));
         list
+    }
+
+    /// The networks in which a host may have an address that is not public.
+    pub(super) fn private_networks(&self, name: &str, port: u16) -> Vec<IpNet> {
+        let is_it =
+            |host: &ListedHost| host.may_be_private && host.name == name && host.port == port;
+        if self.hosts.iter().any(is_it) {
+            return vec![Ipv4Net::default().into(), Ipv6Net::default().into()];
+        }
+        self.private_networks.clone()
     }
 
     /// The TCP ports to relay.
@@ -107,7 +121,9 @@ impl ListedHost {
             Host::Ipv4(address) if address.to_string() == host => address.to_string(),
             Host::Domain(_) | Host::Ipv4(_) | Host::Ipv6(_) => return None,
         };
-        Some(Self { name, port })
+        // No DNS can change what these mean.
+        let may_be_private = name == LOCALHOST || name.parse::<Ipv4Addr>().is_ok();
+        Some(Self { name, port, may_be_private })
     }
 }
 

@@ -1,9 +1,14 @@
 //! What the lifecycle knows of each process and each session.
 
+use std::collections::BTreeMap;
+
 use tollbook_base::clock::Moment;
-use tollbook_commands::command::Statefulness;
+use tollbook_commands::command::Handle;
 
 use super::terms::{ChildId, RestartNote, StopReason, Tenant};
+
+/// The most task IDs and request states that are remembered of one process.
+const HANDLES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ChildPhase {
@@ -33,6 +38,8 @@ pub(super) struct ChildRecord {
     pub(super) usage: ChildUse,
     /// Whether it has returned a result, so that its exit is no failed start.
     pub(super) has_worked: bool,
+    /// Whether it has had a tool call that may have left state.
+    pub(super) was_called: bool,
     /// Its open requests, and how many of them a user asked for.
     pub(super) open: usize,
     pub(super) open_work: usize,
@@ -40,6 +47,10 @@ pub(super) struct ChildRecord {
     pub(super) used: Moment,
     /// The end of its last request, even of one that does not renew its idle time.
     pub(super) touched: Moment,
+    /// The end of its last request that a user asked for.
+    pub(super) worked: Moment,
+    /// The task IDs and request states that it has issued, and until when each keeps it running.
+    pub(super) handles: BTreeMap<Handle, Moment>,
     /// The latest deadline of its requests.
     pub(super) deadline: Moment,
     /// It has been silent since a request was abandoned, and counts as hung from this time on.
@@ -73,10 +84,13 @@ impl ChildRecord {
             phase: ChildPhase::Serving,
             usage: ChildUse::Nothing,
             has_worked: false,
+            was_called: false,
             open: 0,
             open_work: 0,
             used: now,
             touched: now,
+            worked: now,
+            handles: BTreeMap::new(),
             deadline: now,
             hung_at: None,
         }
@@ -84,6 +98,20 @@ impl ChildRecord {
 
     pub(super) fn has_state(&self) -> bool {
         self.usage == ChildUse::Stateful
+    }
+
+    pub(super) fn keep_for(&mut self, handle: Handle, until: Moment) {
+        self.handles.insert(handle, until);
+        if self.handles.len() > HANDLES_MAX
+            && let Some((&oldest, _)) = self.handles.iter().min_by_key(|(_, until)| **until)
+        {
+            self.handles.remove(&oldest);
+        }
+    }
+
+    /// Whether a client is expected back with a task ID or a request state.
+    pub(super) fn is_awaited(&self, now: Moment) -> bool {
+        self.handles.values().any(|until| now < *until)
     }
 }
 
@@ -105,24 +133,19 @@ impl SessionRecord {
         self.vacated = Some(now);
         // A harmless restart must not hide an earlier one that the client has not heard of.
         self.restart = self.restart.filter(|earlier| earlier.is_state_lost).or(Some(note));
-        if note.is_state_lost {
-            self.loss = Some(StateLoss::Untold);
-        }
     }
 
     /// The session has had a process. If nothing is known of that, it may have had state.
-    pub(super) fn assume_earlier_process(&mut self, tenant: &Tenant, now: Moment) {
+    pub(super) fn assume_earlier_process(&mut self, is_stateless: bool, now: Moment) {
         if self.vacated.is_none() {
-            let is_state_lost = tenant.statefulness != Some(Statefulness::Stateless);
-            self.lose_process(RestartNote { reason: StopReason::Node, is_state_lost }, now);
+            self.vacated = Some(now);
+            let note = RestartNote { reason: StopReason::Node, is_state_lost: !is_stateless };
+            self.restart = Some(note);
         }
     }
 
     /// Whether to refuse a tool call because it may rely on state that is lost.
-    pub(super) fn refuses_call(&mut self, tenant: &Tenant, received: Moment, now: Moment) -> bool {
-        if tenant.statefulness != Some(Statefulness::Stateful) {
-            return false;
-        }
+    pub(super) fn refuses_call(&mut self, received: Moment, now: Moment) -> bool {
         match self.loss {
             None => false,
             Some(StateLoss::Told(at)) => received <= at,

@@ -19,11 +19,17 @@ pub(in crate::stdio) fn tenant(user: u8, session: Option<&str>) -> Tenant {
         owner,
         session: SessionName::new(owner, session),
         credentials: vec![("key".to_owned(), 1)],
-        statefulness: None,
         is_stream: false,
     }
 }
 
 pub(in crate::stdio) fn demand(purpose: RequestPurpose, now: Moment) -> Demand {
-    Demand { purpose, received: now, deadline: now.after(CALL_TIMEOUT), may_wait: false }
+    Demand {
+        purpose,
+        is_stateless: false,
+        handle: None,
+        received: now,
+        deadline: now.after(CALL_TIMEOUT),
+        may_wait: false,
+    }
 }

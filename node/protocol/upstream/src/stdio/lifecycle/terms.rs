@@ -1,7 +1,7 @@
 //! What the lifecycle is told, and what it decides.
 
 use tollbook_base::clock::Moment;
-use tollbook_commands::command::{GrantId, ServerId, Statefulness};
+use tollbook_commands::command::{GrantId, Handle, ServerId};
 
 use crate::stdio::ProcessOwner;
 
@@ -25,7 +25,6 @@ pub(in crate::stdio) struct Tenant {
     pub(in crate::stdio) session: SessionName,
     /// The versions of the stored credentials.
     pub(in crate::stdio) credentials: Vec<(String, u64)>,
-    pub(in crate::stdio) statefulness: Option<Statefulness>,
     /// Whether the server is an HTTP+SSE stream. Streams have a limit for each server.
     pub(in crate::stdio) is_stream: bool,
 }
@@ -55,6 +54,10 @@ pub(in crate::stdio) enum RequestPurpose {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::stdio) struct Demand {
     pub(in crate::stdio) purpose: RequestPurpose,
+    /// Whether any process of the server does as well as the one that the caller had.
+    pub(in crate::stdio) is_stateless: bool,
+    /// The task or the round of input that it continues.
+    pub(in crate::stdio) handle: Option<Handle>,
     /// When the gateway received it.
     pub(in crate::stdio) received: Moment,
     /// When its response is due.
@@ -86,6 +89,14 @@ pub(in crate::stdio) enum RequestEnd {
     Failed,
     /// It timed out, or its client left. The server may still be working on it.
     Abandoned,
+}
+
+/// What a result says about a task ID or a request state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::stdio) enum HandleReport {
+    /// Its client has yet to come back with it.
+    Open(Handle),
+    Done(Handle),
 }
 
 /// A client's interest in a session, apart from its open requests.

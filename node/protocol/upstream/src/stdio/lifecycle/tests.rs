@@ -115,8 +115,10 @@ fn a_silent_process_is_hung_only_after_the_deadline_of_its_abandoned_call() {
 #[test]
 fn calls_that_arrived_before_the_refusal_are_refused_too() {
     let mut scene = Scene::new(4);
-    let agent = Tenant { statefulness: Some(Statefulness::Stateful), ..tenant(1, Some("a")) };
-    // This node has never seen the session, so its state counts as lost.
+    let agent = tenant(1, Some("a"));
+    scene.serve(&agent, Open);
+    let id = scene.serve(&agent, Call);
+    scene.lifecycle.remove(id, scene.now);
     scene.serve(&agent, Reopen);
     let parallel = demand(Call, scene.now);
     assert!(matches!(scene.begin(&agent, Call), Err(StdioFailure::StateLost)));
@@ -129,14 +131,13 @@ fn calls_that_arrived_before_the_refusal_are_refused_too() {
 #[test]
 fn a_modern_client_is_told_of_lost_state_after_its_session_was_forgotten() {
     let mut scene = Scene::new(4);
-    let stateful =
-        |grant| Tenant { statefulness: Some(Statefulness::Stateful), ..tenant(grant, None) };
+    let stateful = |grant| tenant(grant, None);
     let id = scene.serve(&stateful(1), Call);
     scene.lifecycle.remove(id, scene.now);
     scene.wait(Duration::from_secs(1));
     for session in 0..SESSIONS_MAX {
         let other = tenant(3, Some(&session.to_string()));
-        scene.lifecycle.session(&other.session).assume_earlier_process(&other, scene.now);
+        scene.lifecycle.session(&other.session).assume_earlier_process(false, scene.now);
     }
     scene.wait(Duration::from_secs(1));
     assert!(!scene.lifecycle.sessions.contains_key(&stateful(1).session));
@@ -145,4 +146,21 @@ fn a_modern_client_is_told_of_lost_state_after_its_session_was_forgotten() {
     scene.wait(Duration::from_secs(1));
     scene.serve(&stateful(1), Call);
     scene.serve(&stateful(2), Call);
+}
+
+#[test]
+fn a_full_node_evicts_a_listening_client_only_after_the_idle_time() {
+    let mut scene = Scene::new(1);
+    let editor = tenant(1, Some("a"));
+    scene.serve(&editor, Open);
+    scene.serve(&editor, Call);
+    scene.lifecycle.hold(&editor.session, SessionInterest::Listener);
+    scene.wait(LIMITS.idle / 2);
+    assert!(matches!(scene.begin(&tenant(2, None), Call), Err(StdioFailure::Full(_))));
+    // Pings do not renew that time, and a node with room ends nothing.
+    scene.serve(&editor, Routine);
+    assert_eq!(scene.wait(LIMITS.idle / 2), []);
+    scene.serve(&tenant(2, None), Call);
+    scene.serve(&editor, Reopen);
+    assert!(matches!(scene.begin(&editor, Call), Err(StdioFailure::StateLost)));
 }

@@ -22,9 +22,12 @@ const SYSTEM: &str = "/bin /sbin /lib /lib32 /lib64 /usr/bin /usr/sbin /usr/lib 
     /etc/services /etc/ssl/cert.pem /etc/ssl/certs /etc/ssl/openssl.cnf /etc/timezone \
     /run/systemd/resolve";
 /// Prefixes of the folders in `/etc` that belong to a runtime.
-const RUNTIME_SETTINGS: [&str; 2] = ["java", "python"];
+const RUNTIME_SETTINGS: [&str; 3] = ["chromium", "java", "python"];
 /// The parts of an installation, such as a virtual environment, next to its `bin` folder.
-const INSTALLATION: [&str; 6] = ["bin", "lib", "lib64", "libexec", "pyvenv.cfg", "ssl"];
+const INSTALLATION: &str =
+    "bin lib lib64 libexec pyvenv.cfg ssl/cacert.pem ssl/cert.pem ssl/certs ssl/openssl.cnf";
+/// The parts of a version manager, such as pyenv or asdf, next to its `shims` folder.
+const VERSION_MANAGER: &str = "bin installs lib libexec plugins pyenv.d shims version versions";
 /// A folder with one of these files is a project.
 const MANIFESTS: [&str; 2] = ["package.json", "pyproject.toml"];
 const INTERPRETERS: &str = "bash bun deno java node nodejs perl python ruby sh";
@@ -35,7 +38,11 @@ const INTERPRETERS_MAX: usize = 4;
 const FIRST_LINE_BYTES: u64 = 256;
 
 /// The paths to allow under a read limit. Nothing that the server can write has a say in them.
-pub(super) fn needed_by(command: &SandboxedCommand, writes: &[PathBuf]) -> Vec<PathBuf> {
+pub(super) fn needed_by(
+    command: &SandboxedCommand,
+    directory: &Path,
+    writes: &[PathBuf],
+) -> Vec<PathBuf> {
     let mut paths = Vec::from_iter(SYSTEM.split(' ').map(PathBuf::from));
     let settings = std::fs::read_dir("/etc").into_iter().flatten().flatten();
     paths.extend(settings.map(|entry| entry.path()).filter(|path| {
@@ -48,6 +55,10 @@ pub(super) fn needed_by(command: &SandboxedCommand, writes: &[PathBuf]) -> Vec<P
         let real = file.canonicalize().ok()?;
         (!is_inside(file, writes) && !is_inside(&real, writes)).then_some(real)
     };
+    // A server starts other programs by their names. The package's own folder comes first.
+    let on_path = search.into_iter().flat_map(std::env::split_paths);
+    let on_path = on_path.skip(command.package.iter().len()).filter(|it| it.is_absolute());
+    paths.extend(on_path.flat_map(|it| beside(&it)).filter(|it| trusted(it).is_some()));
     let mut next = find(&command.executable);
     for _ in 0..INTERPRETERS_MAX {
         let Some((real, file)) =
@@ -74,7 +85,7 @@ pub(super) fn needed_by(command: &SandboxedCommand, writes: &[PathBuf]) -> Vec<P
         let is_virtual = file.parent().is_some_and(|it| it.with_file_name("pyvenv.cfg").exists());
         next = named.and_then(|name| if is_virtual { Some(python) } else { find(&name) });
     }
-    if let Some(script) = script(command).and_then(trusted) {
+    if let Some(script) = script(command).and_then(|script| trusted(&directory.join(script))) {
         paths.extend(project(&script).into_iter().chain([script]));
     }
     paths
@@ -91,11 +102,19 @@ fn is_interpreter(file: &Path) -> bool {
     INTERPRETERS.split(' ').any(|it| it == name)
 }
 
-/// The libraries that belong to an executable in a `bin` folder.
+/// The libraries that belong to an executable.
 fn installation(file: &Path) -> impl Iterator<Item = PathBuf> {
-    let bin = file.parent().filter(|folder| folder.ends_with("bin"));
-    let parts = bin.map(|bin| INSTALLATION.map(|part| bin.with_file_name(part)));
-    parts.into_iter().flatten()
+    file.parent().map(beside).unwrap_or_default().into_iter()
+}
+
+/// A folder of programs and what these need. Nothing for a folder that may hold other files too.
+fn beside(programs: &Path) -> Vec<PathBuf> {
+    let parts = match programs.file_name().and_then(OsStr::to_str) {
+        Some("bin") => INSTALLATION,
+        Some("shims") => VERSION_MANAGER,
+        Some(_) | None => return Vec::new(),
+    };
+    parts.split(' ').map(|part| programs.with_file_name(part)).collect()
 }
 
 /// The folder with a script's modules: the outermost `node_modules` around it, or else its folder
@@ -161,7 +180,7 @@ mod tests {
             environment: [].into(),
             package: Some(root.join("package")),
         };
-        let allowed = needed_by(&command, &[]);
+        let allowed = needed_by(&command, &root, &[]);
         assert_eq!(allowed.iter().find(|it| it.starts_with(&root)), None);
     }
 
@@ -193,10 +212,10 @@ mod tests {
                 "node @/app/dist/index.js @/loose/server.py",
                 "node/bin/node node/lib/x app/package.json app/dist/index.js",
             ),
-            ("python3.11 @/loose/server.py", "loose/server.py"),
-            ("python3 -m linter @/app/dist/index.js", ""),
-            ("@/work/planted", ""),
-            ("@/work/link", ""),
+            ("python3.11 loose/server.py", "node/bin/node node/lib/x loose/server.py"),
+            ("python3 -m linter @/app/dist/index.js", "node/bin/node node/lib/x"),
+            ("@/work/planted", "node/bin/node node/lib/x"),
+            ("@/work/link", "node/bin/node node/lib/x"),
         ] {
             let words = words.replace('@', root.to_str().unwrap());
             let mut words = words.split(' ').map(str::to_owned);
@@ -206,7 +225,7 @@ mod tests {
                 environment: [("PATH".into(), root.join("node/bin").into())].into(),
                 package: None,
             };
-            let allowed = needed_by(&command, &[root.join("work")]);
+            let allowed = needed_by(&command, &root, &[root.join("work")]);
             let is_readable =
                 |name: &&str| allowed.iter().any(|it| root.join(name).starts_with(it));
             let readable = Vec::from_iter(files.iter().map(|it| it.0).filter(is_readable));

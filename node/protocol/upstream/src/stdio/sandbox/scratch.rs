@@ -50,7 +50,8 @@ impl ScratchSpace {
 }
 
 fn uses_shared_memory_of_host(spec: &SandboxSpec) -> bool {
-    let folders = spec.writes.iter().chain(spec.reads.iter().flatten()).chain([&spec.private]);
+    let reads = spec.reads.iter().flatten().chain(&spec.directory);
+    let folders = spec.writes.iter().chain(reads).chain([&spec.private]);
     let mut paths = folders.map(PathBuf::as_path).chain(spec.command.iter().map(Path::new));
     paths.any(|path| path.starts_with(SHARED_MEMORY))
 }

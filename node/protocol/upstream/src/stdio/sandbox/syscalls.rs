@@ -81,15 +81,19 @@ const TERMINAL_INPUT: [libc::c_int; 2] = [0x5412, 0x541c];
 /// The bits of a socket's type that are not flags.
 const SOCKET_TYPE: u64 = 0xf;
 
-/// Restricts this process and its descendants. Landlock has already set `no_new_privs`, so that
-/// not even root regains a capability through `exec`.
-pub(super) fn restrict() -> io::Result<()> {
+/// Landlock has already set `no_new_privs`, so that not even root regains a capability through
+/// `exec`.
+pub(super) fn drop_capabilities() -> io::Result<()> {
     let none = CapabilitySets {
         effective: CapabilitySet::empty(),
         permitted: CapabilitySet::empty(),
         inheritable: CapabilitySet::empty(),
     };
-    set_capabilities(None, none)?;
+    Ok(set_capabilities(None, none)?)
+}
+
+/// Filters the system calls of this process and its descendants.
+pub(super) fn restrict() -> io::Result<()> {
     apply(&[denied().map_err(io::Error::other)?, missing(MISSING)])
 }
 

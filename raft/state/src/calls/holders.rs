@@ -1,0 +1,104 @@
+//! Remembers which process or session has served each caller's tool calls. Any node can then tell
+//! that it is lost, also after a restart.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use crate::apply_helpers::{CommandStepResult, DONE, within};
+use crate::audit::entry::Entry;
+use crate::command::{CallerKey, Micros, StateHolder};
+use crate::effects::Bound;
+use crate::rows::Row;
+use crate::table::{KeyTable, StateTable};
+use crate::times::micros;
+use crate::{State, limits};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HolderRow {
+    key: CallerKey,
+    holder: StateHolder,
+    #[serde(with = "micros")]
+    written: Micros,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct HolderTable {
+    by_caller: StateTable<CallerKey, HolderRow>,
+    /// Rows leave only in this order. [`State::remembers_callers_since`] depends on that.
+    by_age: KeyTable<(Micros, CallerKey)>,
+}
+
+impl HolderTable {
+    pub(crate) fn len(&self) -> usize {
+        self.by_caller.len()
+    }
+
+    pub(crate) fn get(&self, key: &CallerKey) -> Option<&HolderRow> {
+        self.by_caller.get(key)
+    }
+
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        self.by_caller.keys().copied().map(Row::Holder)
+    }
+
+    pub(crate) fn insert(&mut self, row: HolderRow) -> Row {
+        let key = row.key;
+        let written = row.written;
+        if let Some(former) = self.by_caller.insert(key, row) {
+            self.by_age.remove(&(former.written, key));
+        }
+        self.by_age.insert((written, key));
+        Row::Holder(key)
+    }
+
+    fn remove_oldest(&mut self, entry: &mut Entry) {
+        if let Some((_, key)) = self.by_age.pop_first() {
+            self.by_caller.remove(&key);
+            entry.touch(Row::Holder(key));
+        }
+    }
+
+    /// Removes one expired row, if there is any.
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        if self.by_age.first().is_some_and(|(written, _)| is_expired(*written, entry.t)) {
+            self.remove_oldest(entry);
+        }
+    }
+}
+
+fn is_expired(written: Micros, now: Micros) -> bool {
+    now.0.saturating_sub(written.0) >= limits::STATE_HOLDER_US
+}
+
+impl State {
+    pub(crate) fn holder_put(
+        &mut self,
+        entry: &mut Entry,
+        key: CallerKey,
+        holder: StateHolder,
+    ) -> CommandStepResult {
+        let bytes = holder.sealed_session.as_ref().map_or(0, String::len);
+        within("session", bytes, limits::SEALED_SESSION_BYTES)?;
+        let row = self.holders.insert(HolderRow { key, holder, written: entry.t });
+        entry.touch(row);
+        if self.holders.len() > self.limit(Bound::StateHolders).max {
+            self.holders.remove_oldest(entry);
+        }
+        Ok(DONE)
+    }
+
+    /// What has served a caller's last tool call, and when that was stored.
+    #[must_use]
+    pub fn state_holder(&self, key: &CallerKey) -> Option<(&StateHolder, Micros)> {
+        self.holders.get(key).map(|row| (&row.holder, row.written))
+    }
+
+    /// Whether every holder that was stored since this time is still there.
+    #[must_use]
+    pub fn remembers_callers_since(&self, time: Micros) -> bool {
+        let has_older = self.holders.by_age.first().is_some_and(|(written, _)| *written < time);
+        let has_room = self.holders.len() < self.limit(Bound::StateHolders).max;
+        has_older || has_room && !is_expired(time, self.now())
+    }
+}
