@@ -25,7 +25,7 @@ EXAMPLE = Path(__file__).resolve().parents[2] / "deploy/production/haproxy.cfg"
 POLICY = {"version": "1", "default": "allow", "methods": {"allow": ["elicitation/create"]}}
 
 
-class Confirmation(BaseModel):
+class Confirmation(BaseModel):  # type: ignore[misc]
     confirmed: bool
 
 

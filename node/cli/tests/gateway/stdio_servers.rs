@@ -253,9 +253,8 @@ fn a_stdio_server_cannot_access_the_nodes_files_or_signal_it() {
     let names = client.text("environment");
     let names: Vec<_> = names.split_whitespace().collect();
     assert!(names.contains(&"KEY") && names.contains(&"HOME"), "{names:?}");
-    let known =
-        ["HOME", "KEY", "LANG", "LC_ALL", "OLDPWD", "PATH", "PWD", "SHLVL", "TMPDIR", "TZ", "_"];
-    assert!(names.iter().all(|name| known.contains(name)), "{names:?}");
+    let known = "HOME KEY LANG LC_ALL OLDPWD PATH PWD PYTHONHASHSEED SHLVL TMPDIR TZ _";
+    assert!(names.iter().all(|name| known.split(' ').any(|it| it == *name)), "{names:?}");
     client.leave();
     verified(gateway.node);
 }

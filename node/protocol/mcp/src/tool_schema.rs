@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_definition_is_judged_by_the_schema_of_its_client() {
+    fn a_definition_is_evaluated_by_the_schema_of_its_client() {
         for (key, value, legacy, modern) in [
             ("description", json!("Reads a file."), true, true),
             ("description", json!(null), false, false),

@@ -49,8 +49,8 @@ pub use self::launch::{SecretFiles, can_limit_network};
 pub use self::legacy_sse::Events;
 pub use self::request::SentMessage;
 pub use self::sandbox::{
-    LimitExceeded, NetworkSpec, SandboxError, SandboxSpec, SandboxTask, check_landlock, sandbox,
-    sandbox_gap,
+    LimitExceeded, NetworkSpec, SandboxError, SandboxSpec, SandboxTask, check_landlock, is_code,
+    sandbox, sandbox_gap,
 };
 pub use self::settings::{StdioMode, StdioSettings};
 pub use self::table::SessionGuard;

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # A server of MCP 2026-07-28 whose tool needs two rounds. Only this process knows its states.
 rounds=0
 while read -r line; do

@@ -1,5 +1,6 @@
 //! `tollbook dev`: a development gateway in front of the sample server, or of the user's own.
 
+mod advice;
 mod decisions;
 mod keys;
 mod server;

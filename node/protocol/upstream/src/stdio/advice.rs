@@ -26,8 +26,8 @@ const UNREACHABLE: [&str; 8] = [
 const SOCKET_WORDS: [&str; 4] = ["socket", ".sock", "namespace", "sandbox"];
 /// Programs look into these on their own, and nobody should open them because of that.
 const KEY_FOLDERS: [&str; 6] = [".ssh", ".aws", ".gnupg", ".kube", ".docker", ".azure"];
-/// Where the node installs a server's package.
-const PACKAGES: &str = "/programs/packages/";
+/// Where the node and package managers install code.
+const PACKAGES: [&str; 3] = ["/programs/packages/", "/node_modules/", "/site-packages/"];
 const PATH_CHARS_MAX: usize = 400;
 
 /// What the sandbox may have refused. It displays as what the user can change.
@@ -53,11 +53,22 @@ impl<'a> SandboxRefusal<'a> {
         let words = path.map_or_else(|| line.to_owned(), |path| line.replace(path, ""));
         Some(match path {
             _ if mentions(&words, &SOCKET_WORDS) => Self::UnixSocket,
-            Some(path) if path.contains(".sock") => Self::UnixSocket,
-            Some(path) if path.contains(PACKAGES) => Self::OwnCode,
-            Some(path) if path.split('/').any(|it| KEY_FOLDERS.contains(&it)) => Self::Keys(path),
-            path => Self::File(path),
+            Some(path) => Self::of_file(path),
+            None => Self::File(None),
         })
+    }
+
+    /// What it means that the sandbox refuses this absolute path.
+    pub fn of_file(path: &'a str) -> Self {
+        if path.contains(".sock") {
+            Self::UnixSocket
+        } else if mentions(path, &PACKAGES) {
+            Self::OwnCode
+        } else if path.split('/').any(|it| KEY_FOLDERS.contains(&it)) {
+            Self::Keys(path)
+        } else {
+            Self::File(Some(path))
+        }
     }
 }
 
@@ -111,6 +122,7 @@ mod tests {
             ("connect EPERM /var/run/docker.sock", "`--unix-sockets`"),
             ("connect ECONNREFUSED 127.0.0.1:5432", "`--network HOST:PORT`"),
             ("EACCES: permission denied, open '/d/programs/packages/a/b.json'", "is read-only"),
+            ("EACCES: permission denied, open '/d/node_modules/a/b.json'", "is read-only"),
             ("Permission denied: '/home/ann/.ssh/id_ed25519'", "only that one with `--env`"),
         ] {
             let advice = SandboxRefusal::guess(output).unwrap().to_string();

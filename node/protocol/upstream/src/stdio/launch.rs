@@ -307,6 +307,8 @@ fn command(spec: &SandboxSpec, variables: &[(&str, OsString)]) -> std::process::
         }
     }
     command.env("HOME", &spec.own).env("TMPDIR", spec.own.join(TEMPORARY));
+    // Python lists a set in another order in each process, which would change a pinned tool.
+    command.env("PYTHONHASHSEED", "0");
     for (name, value) in variables {
         command.env(format!("{VARIABLE_PREFIX}{name}"), value);
     }

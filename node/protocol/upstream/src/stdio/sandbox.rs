@@ -26,6 +26,7 @@ use std::process::Command;
 use landlock::{AccessFs, RulesetError};
 use rustix::process::{Pid, Resource, Rlimit, getpid, getppid, set_child_subreaper, setrlimit};
 
+pub use self::code::is_code;
 pub(super) use self::files::shared_folder;
 pub use self::supervise::LimitExceeded;
 pub(super) use self::supervise::{SIGNAL_EXIT_BASE, descendants};

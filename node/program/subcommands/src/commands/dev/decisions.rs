@@ -13,17 +13,20 @@ use tollbook_evidence::fields::RecordFields;
 use tollbook_state::Micros;
 use tollbook_upstream::stdio::SandboxRefusal;
 
-use super::workspace::write_advice;
+use super::advice::ClosedFolders;
 use crate::client::AdminClient;
 use crate::commands::{Failure, out};
 
 const LINE_CHARS: usize = 400;
+/// A longer result is content, whatever words it has.
+const ERROR_BYTES_MAX: usize = 1024;
 const HTTPS: u64 = 443;
 const RECORDS_QUEUED: usize = 64;
 
 pub(super) struct DecisionFeed {
     pub(super) client: AdminClient,
     pub(super) server: Server,
+    pub(super) folders: ClosedFolders,
     /// As a shell needs it.
     pub(super) dir: String,
     /// Most errors have other causes, so `--write` is suggested without evidence only once.
@@ -78,7 +81,7 @@ impl DecisionFeed {
                 });
                 Some((if next.is_some() { "asks" } else { "denied" }, text, next))
             }
-            ("outcome", "ok") => None,
+            ("outcome", "ok") => self.refusal_in_result(record.call.as_deref()?),
             ("outcome", status) => {
                 let call = self.call(record.call.as_deref()?, 0, true)?;
                 let result = call.result.as_ref().map_or("", |result| result.get());
@@ -102,11 +105,26 @@ impl DecisionFeed {
         }
     }
 
+    /// Some servers report a refused write as a successful result.
+    fn refusal_in_result(&self, id: &str) -> Option<(&str, String, Option<String>)> {
+        self.server.stdio.as_ref()?;
+        let call = self.call(id, 0, true)?;
+        let result = call.result.as_ref()?.get();
+        let is_refusal = matches!(SandboxRefusal::guess(result), Some(SandboxRefusal::File(_)));
+        if !is_refusal || result.len() > ERROR_BYTES_MAX {
+            return None;
+        }
+        let text = format!("{}: its result mentions a refused file", call.tool.as_ref()?);
+        Some(("note", text, self.advice(result, "ok")))
+    }
+
     fn advice(&self, result: &str, status: &str) -> Option<String> {
         self.server.stdio.as_ref()?;
         if status == "upstream_down" {
             let name = &self.server.name;
-            return Some(format!("see `tollbook server show {name} --stderr --dir {}`", self.dir));
+            let see = format!("see `tollbook server show {name} --stderr --dir {}`", self.dir);
+            let advice = self.folders.advice_for_named().map(|it| format!("; {it}"));
+            return Some(format!("{see}{}", shown(&advice.unwrap_or_default(), LINE_CHARS)));
         }
         // The result is JSON, in which a line break is escaped.
         let result = result.replace("\\n", "\n");
@@ -114,9 +132,8 @@ impl DecisionFeed {
         if refusal.is_none() && self.has_guessed.replace(true) {
             return None;
         }
-        let advice =
-            write_advice(&self.server, refusal).or_else(|| refusal.map(|it| it.to_string()))?;
-        Some(shown(&format!("{advice}, and start again"), LINE_CHARS).to_string())
+        let advice = self.folders.advice(refusal).or_else(|| refusal.map(|it| it.to_string()))?;
+        Some(shown(&format!("{advice}, and start again"), LINE_CHARS))
     }
 
     /// The call with this ID, whose intent is not before the record `from`.

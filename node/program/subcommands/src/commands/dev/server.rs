@@ -10,9 +10,9 @@ use tollbook_authoring::library::LibraryEntry;
 use tollbook_verify::failure::CommandFailure;
 
 use super::workspace::{self, UserSetting};
-use crate::commands::Failure;
 use crate::commands::server::sandbox::StdioSandboxArgs;
 use crate::commands::server::{header, variable};
+use crate::commands::{Failure, note};
 
 /// Commands whose own name says nothing about the server.
 const LAUNCHERS: [&str; 10] =
@@ -120,6 +120,7 @@ impl DevServerArgs {
         if !is_open {
             sandbox.reads = Some(reads);
         }
+        self.writes.iter().try_for_each(|path| create_missing(path))?;
         let stdio = StdioOptions {
             command: self.command,
             environment: self.environment,
@@ -148,4 +149,16 @@ impl DevServerArgs {
 /// `None` if nothing is there.
 fn absolute(path: &str) -> Option<String> {
     Path::new(path).canonicalize().ok()?.into_os_string().into_string().ok()
+}
+
+/// A server that would create its own folder cannot do so in the sandbox.
+fn create_missing(path: &str) -> Result<(), Failure> {
+    if Path::new(path).exists() {
+        return Ok(());
+    }
+    std::fs::create_dir_all(path).map_err(|error| {
+        CommandFailure::usage(&format!("cannot create `{path}`: {error}; correct `--write`"))
+    })?;
+    note(&format!("created `{path}`"));
+    Ok(())
 }

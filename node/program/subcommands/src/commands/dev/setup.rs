@@ -16,8 +16,8 @@ use tollbook_base::clock::Clock;
 use tollbook_upstream::stdio::{SandboxRefusal, can_limit_network};
 use tollbook_verify::failure::CommandFailure;
 
+use super::advice::ClosedFolders;
 use super::decisions::DecisionFeed;
-use super::workspace::write_advice;
 use crate::client::{AdminClient, ClientError};
 use crate::commands::policy::recommend;
 use crate::commands::{Exit, Failure, NodeLocation, note, out, warn};
@@ -71,7 +71,8 @@ impl DevSetup {
         now.write(&self.dir)?;
         let dir = shell_word(&self.dir.to_string_lossy());
         out::text(&self.instructions(&server, &now, &dir))?;
-        let feed = DecisionFeed { client, server, dir, has_guessed: Cell::new(false) };
+        let folders = ClosedFolders::of(&self.server, &server);
+        let feed = DecisionFeed { client, server, folders, dir, has_guessed: Cell::new(false) };
         feed.follow(&place.client(|_| None)?, status.records)
     }
 
@@ -145,7 +146,11 @@ impl DevSetup {
         };
         // The node joins the lines of the server's stderr.
         let why = why.replace(" | ", "\n  | ");
-        let advice = write_advice(server, SandboxRefusal::guess(&why));
+        let folders = ClosedFolders::of(&self.server, server);
+        let advice = match SandboxRefusal::guess(&why) {
+            None => folders.advice_for_named(),
+            refusal => folders.advice(refusal),
+        };
         let advice = advice.map(|it| format!("hint: {it}\n")).unwrap_or_default();
         let text = format!("{why}\n{advice}{next}\n{}", sandbox_lines(server));
         CommandFailure::new("TB-DEV", Exit::Failed, text.trim_end().to_owned()).into()

@@ -6,12 +6,9 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use tollbook_api::Server;
-use tollbook_upstream::stdio::SandboxRefusal;
 use tollbook_verify::failure::CommandFailure;
 
 use crate::commands::{Failure, note};
-use crate::dev_home::shell_word;
 
 /// Settings without secrets: of a company's proxy or mirror, and of the runtime's version.
 const PASSED_ON: &str = "HTTPS_PROXY https_proxy NO_PROXY no_proxy NPM_CONFIG_REGISTRY \
@@ -72,24 +69,12 @@ pub(super) fn current_directory() -> Result<String, Failure> {
     Err(usage(&format!("{risk}; change to your project's directory, or pass `--directory DIR`")))
 }
 
-/// Suggests `--write` for the project, if a refused write to it would explain a failure. The server
-/// can read the project, and many report a refused write without its cause.
-pub(super) fn write_advice(server: &Server, refusal: Option<SandboxRefusal<'_>>) -> Option<String> {
-    let project = server.sandbox.directory.as_deref()?;
-    let writes = &server.stdio.as_ref()?.writes;
-    let is_writable = writes.iter().any(|it| Path::new(project).starts_with(it));
-    let may_be_in_project = match refusal {
-        None | Some(SandboxRefusal::File(None)) => true,
-        Some(SandboxRefusal::File(Some(path))) => Path::new(path).starts_with(project),
-        Some(_) => false,
-    };
-    (may_be_in_project && !is_writable).then(|| {
-        let project = shell_word(project);
-        format!("if the server must change files in the project, add `--write {project}`")
-    })
+/// Whether `tollbook dev` itself sets this variable to a path.
+pub(super) fn is_location(variable: &str) -> bool {
+    LOCATIONS.iter().any(|(name, _)| *name == variable)
 }
 
-fn contains_home(folder: &Path) -> bool {
+pub(super) fn contains_home(folder: &Path) -> bool {
     let home = env::home_dir().and_then(|home| home.canonicalize().ok());
     folder == Path::new("/") || home.is_some_and(|home| home.starts_with(folder))
 }

@@ -108,13 +108,13 @@ fn installation(file: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 /// A folder of programs and what these need. Nothing for a folder that may hold other files too.
-fn beside(programs: &Path) -> Vec<PathBuf> {
-    let parts = match programs.file_name().and_then(OsStr::to_str) {
+fn beside(executables: &Path) -> Vec<PathBuf> {
+    let parts = match executables.file_name().and_then(OsStr::to_str) {
         Some("bin") => INSTALLATION,
         Some("shims") => VERSION_MANAGER,
         Some(_) | None => return Vec::new(),
     };
-    parts.split(' ').map(|part| programs.with_file_name(part)).collect()
+    parts.split(' ').map(|part| executables.with_file_name(part)).collect()
 }
 
 /// The folder with a script's modules: the outermost `node_modules` around it, or else its folder
@@ -141,13 +141,19 @@ fn interpreter(script: &Path) -> Option<PathBuf> {
 /// The script that the command passes to an interpreter.
 fn script(command: &SandboxedCommand) -> Option<&Path> {
     is_interpreter(&command.executable).then_some(())?;
-    let is_script = |path: &&Path| {
-        let extension = path.extension().unwrap_or_default();
-        SCRIPT_EXTENSIONS.split(' ').any(|it| it == extension)
-    };
     let arguments = command.arguments.iter();
     let before_inline_code = arguments.take_while(|it| !matches!(&***it, "-c" | "-e" | "-m"));
-    before_inline_code.map(Path::new).find(is_script)
+    before_inline_code.map(Path::new).find(|path| is_script(path))
+}
+
+fn is_script(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    SCRIPT_EXTENSIONS.split(' ').any(|it| it == extension)
+}
+
+/// Whether this is a script or an executable.
+pub fn is_code(path: &Path) -> bool {
+    is_script(path) || is_executable(path)
 }
 
 #[cfg(test)]
