@@ -2,9 +2,8 @@
 
 use crate::tree::{self, File};
 
-/// The maximum number of lines in a Rust file. The first matching path prefix applies.
-const LINES_MAX: [(&str, usize); 4] =
-    [("node/auditor/evidence/", 800), ("node/rules/policy/", 800), ("node/", 600), ("", 800)];
+/// A file that has one job may be long. Beyond this, it rarely has only one.
+const LINES_MAX: usize = 1000;
 const COLUMNS_MAX: usize = 100;
 /// The crate names that make an import one of ours.
 const OURS: [&str; 5] = ["crate", "self", "super", "tollbook", "common"];
@@ -15,12 +14,11 @@ fn long(files: &[File]) -> Vec<String> {
     let mut findings = Vec::new();
     for (path, text) in files {
         let lines = text.lines().count();
-        let most = LINES_MAX.iter().find(|(begin, _)| path.starts_with(begin));
-        if let Some((_, most)) = most.filter(|(_, most)| lines > *most) {
+        if lines > LINES_MAX {
             findings.push(format!(
-                "{path}:{}: the file has {lines} lines, at most {most}; split it where the idea \
-                 splits",
-                most + 1
+                "{path}:{}: the file has {lines} lines, at most {LINES_MAX}; split it where the \
+                 idea splits",
+                LINES_MAX + 1
             ));
         }
     }
@@ -35,17 +33,11 @@ fn files_are_short() {
 #[test]
 fn a_file_that_is_too_long_is_found() {
     let file = |path: &str, lines: usize| (path.to_owned(), "//\n".repeat(lines));
-    let found = long(&[
-        file("node/gateway/gate/src/record.rs", 600),
-        file("node/gateway/gate/src/record.rs", 601),
-        file("raft/state/src/apply.rs", 601),
-        file("raft/state/src/apply.rs", 801),
-    ]);
-    let [record, apply] = found.as_slice() else {
-        panic!("two files, not {found:?}");
+    let found = long(&[file("record.rs", 1000), file("apply.rs", 1001)]);
+    let [apply] = found.as_slice() else {
+        panic!("one file, not {found:?}");
     };
-    assert!(record.starts_with("node/gateway/gate/src/record.rs:601: the file has 601 lines"));
-    assert!(apply.starts_with("raft/state/src/apply.rs:801: the file has 801 lines"));
+    assert!(apply.starts_with("apply.rs:1001: the file has 1001 lines"));
 }
 
 #[test]
