@@ -32,7 +32,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter \
+	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter evidence \
 	connections advisories scale idle-streams sizing age histories restores recovery former-defaults rollback
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
@@ -255,6 +255,12 @@ quarter: toolchain #bench An auditor's policy and a reconciliation, on 200,000 a
 	$(call programs,quarter)
 	$(PROGRAMS)/quarter 200000
 	$(PROGRAMS)/quarter 800000
+
+evidence: toolchain #bench The auditors' commands on 30,000 and 300,000 calls, compared with those of FORMER=tollbook
+	.ci/install time time
+	$(call programs,tollbook loadtest)
+	bench/evidence $(FORMER) $(PROGRAMS) --calls 30000
+	bench/evidence $(FORMER) $(PROGRAMS)
 
 check-latency: toolchain #bench The time that an external check on loopback adds to a call
 	$(call programs,tollbook)

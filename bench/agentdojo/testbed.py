@@ -138,7 +138,8 @@ class Testbed:
         token = secret_file(self.folder / "auditor.token", self.tokens["auditor"])
         flags = ["--payloads", "--recipient", run("age-keygen", "-y", key).strip(), "--token-file", str(token)]
         run(binary, "audit", "export", self.node.dir, export, *flags)
-        reports = [run(binary, "audit", "recheck", export, "--identity", key)]
+        recheck = [str(binary), "audit", "recheck", str(export), "--trust", str(self.node.dir / "trust.policy")]
+        reports = [run(*recheck, "--identity", key)]
         if self.has_sets:
-            reports.append(run(binary, "audit", "recheck", export, code=4))
+            reports.append(run(*recheck, code=4))
         return "; without the key: ".join(re.findall(r"^calls: (.*)", "".join(reports), re.MULTILINE))

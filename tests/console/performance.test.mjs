@@ -17,6 +17,7 @@ test("verify.html checks a million records from a disk", async (t) => {
   const page = await open(browser, `file://${process.cwd()}/verify.html`);
   await page.context().setOffline(true);
   await page.getByLabel("Audit log folder").setInputFiles(`${fixture.home}/copy`);
+  await page.getByLabel("Your trust file").setInputFiles(`${fixture.home}/copy/trust.policy`);
   const begun = Date.now();
   await press(page, "Verify audit log");
   assert.match(await page.innerText("main strong", { timeout: 240_000 }), /✓ valid/);

@@ -58,12 +58,16 @@ test("the form sets, keeps and removes a stdio server's limits", async () => {
   await audit(page);
 
   await edit({ "Network access": "none", "File access": "any", "Home directory": "shared" });
-  assert.deepEqual(await stored(), { network: [], private_networks: limits.private_networks, reads: ["any"], shared_home: true });
+  assert.deepEqual(await stored(), {
+    network: [],
+    private_networks: limits.private_networks,
+    reads: ["any"],
+    shared_home: true,
+  });
   for (const user of ["ann", "bob"])
     await fixture.command(`grant create ${user} --server local --user ${user}`);
   await go(page, "servers?name=local");
-  for (const text of ["No network", "Shared by all users"])
-    await sees(page, text);
+  for (const text of ["No network", "Shared by all users"]) await sees(page, text);
 });
 
 test("the page sets a server's state, shows its last exit, and restarts it", async () => {

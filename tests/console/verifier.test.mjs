@@ -78,6 +78,8 @@ async function both(files) {
   const theirs = spawnSync(`${process.env.PROGRAMS}/tollbook-verify`, [
     "copy",
     "--json",
+    "--trust",
+    "copy/trust.policy",
     ...(files.kept ? ["--known", "copy/kept"] : []),
   ]);
   return [gist(await ours), gist(JSON.parse(`${theirs.stdout}`))];

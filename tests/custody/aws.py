@@ -134,7 +134,8 @@ class AwsSite:
         wait_until(lambda: any("secrets-" in it["key"] for it in self.minio.versions(f"{KEYS}/{node.name}")))
         wait_until(lambda: any("trust.policy" in it["key"] for it in self.minio.versions(f"{ARCHIVE}/{node.name}")))
         config = node.dir / "tollbook.toml"
-        shown = run(self.binary, "archive", "verify", "--config", config, "--output=json", env=self.env)
+        flags = ["--config", str(config), "--trust-included", "--output=json"]
+        shown = run(self.binary, "archive", "verify", *flags, env=self.env)
         require(json.loads(shown)["has_keys"], f"{node.name}: the node archives, and the archive verifies")
         node.stop()
         secrets = [*self.mock.credentials[1:], IDENTITY_TOKEN, AGENT_TOKEN, PROXY_LOGIN]

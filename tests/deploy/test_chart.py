@@ -230,7 +230,7 @@ def check_backup(pod: Container) -> None:
     token.write_text(pod.tollbook("role", "add", "backup", "--role", "backup"))
     cli = ["nsenter", f"--net={pod.namespace}", str(pod.bundle / "rootfs/usr/bin/tollbook")]
     run(*cli, "backup", "create", "backup", "--addr", "http://127.0.0.1:7301", "--token-file", token)
-    run(*cli, "backup", "verify", "backup")
+    run(*cli, "backup", "verify", "backup", "--trust-included")
     assert Path("backup/trust.policy").exists()
 
 

@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import random
+import subprocess
 import sys
 import threading
 import time
@@ -120,7 +121,8 @@ def client_certificate(stack: ExitStack) -> Iterator[str]:
     # rsyslog's own certificate is the only one that it trusts.
     cluster.store("client", Path("rsyslog.crt").read_text() + Path("rsyslog.key").read_text())
     wait_until(cluster.is_exported)
-    run("tollbook", "audit", "compare", cluster.nodes[0].dir, "syslog.log", "--from=0")
+    compare = ("tollbook", "audit", "compare", cluster.nodes[0].dir, "syslog.log", "--from=0")
+    wait_until(lambda: subprocess.run(compare, capture_output=True).returncode == 0)
     yield "with a trusted certificate, rsyslog gets every record"
 
 

@@ -109,7 +109,7 @@ class Archive:
             self.journal.report(Invariant.ARCHIVE, f"{what}: {len(paths)}, such as {example}")
 
     def verify(self) -> None:
-        command = (self.binary, "archive", "verify", "--config", self.config)
+        command = (self.binary, "archive", "verify", "--config", self.config, "--trust-included")
         # The manual says to repeat a verification that met a deletion of keys.
         if not poll(lambda: attempt(*command).returncode == 0, seconds=10, every=1):
             done = attempt(*command)

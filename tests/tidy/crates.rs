@@ -56,7 +56,7 @@ const EDGES: [(&str, &str); 37] = [
          export gate hooks identity inventory load mcp oauth policy raft report state storage \
          terminal tokens upstream verify",
     ),
-    ("terminal", "text"),
+    ("terminal", "audit text"),
     ("text", ""),
     ("tokens", "audit base commands"),
     ("tollbook", "control subcommands"),
@@ -110,7 +110,7 @@ const SMALL: [(&str, usize); 4] = [
     ("tollbook-audit", 30),
     ("tollbook-policy", 100),
     ("tollbook-state", 47),
-    ("tollbook-verify", 280),
+    ("tollbook-verify", 285),
 ];
 
 /// Libraries that no crate in `SMALL` may depend on.

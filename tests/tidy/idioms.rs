@@ -7,7 +7,7 @@ use crate::tokens::{self, is_mark, is_word};
 use crate::tree::{self, File};
 
 /// The packed tuples that remain. The number may only fall.
-const PACKED_TUPLES: usize = 1408;
+const PACKED_TUPLES: usize = 1394;
 
 /// The files that may match on a `Command`. The simulator checks the state machine from outside,
 /// and the first two have another type of the same name.

@@ -137,7 +137,8 @@ def recheck(node: Node, work: Path) -> None:
     token = secret_file(work / "auditor.token", node.json("role", "add", "ida", "--role", "auditor")["token"])
     payloads = ["--token-file", str(token), "--payloads", "--recipient", AGE_RECIPIENT]
     run(node.binary, "audit", "export", work / "evidence", "--addr", f"http://{node.admin}", *payloads)
-    run(node.binary, "audit", "recheck", work / "evidence", "--identity", secret_file(work / "age.key", AGE_IDENTITY))
+    keys = ["--identity", str(secret_file(work / "age.key", AGE_IDENTITY)), "--trust", str(node.dir / "trust.policy")]
+    run(node.binary, "audit", "recheck", work / "evidence", *keys)
 
 
 def main(previous: str, binary: str, work: Path, stack: ExitStack) -> None:

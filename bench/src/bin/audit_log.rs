@@ -14,7 +14,9 @@ use std::process::{Command, ExitCode, Stdio};
 use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
 use tollbook_audit::note::LogKey;
-use tollbook_audit::record::{AdminRecord, GenesisRecord, IntentRecord, RecordVersion, Verdict};
+use tollbook_audit::record::{
+    AdminRecord, GenesisRecord, IntentRecord, RecordVersion, RecordedDecision,
+};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::verify::Depth;
@@ -351,7 +353,7 @@ fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
         method: "tools/call",
         tool: Some("refund"),
         tool_definition: None,
-        verdict: Verdict::Deny {
+        verdict: RecordedDecision::Deny {
             rule: "/tools/refund/deny_if/args.amount-gt",
             pointer: Some("/tools/refund/deny_if/0"),
             reason: None,

@@ -7,7 +7,6 @@ mod cleanup;
 mod durable;
 mod empty;
 pub mod partial;
-mod progress;
 mod prove;
 mod prune;
 mod read;
@@ -15,6 +14,7 @@ mod records;
 mod restored;
 mod seek;
 mod tiles;
+mod visit;
 mod witness;
 
 use std::borrow::ToOwned;
@@ -54,12 +54,13 @@ pub use durable::{sync_parents, sync_tree, sync_tree_and_files};
 pub use empty::entry_in_the_way;
 pub use partial::PartialRecords;
 pub use partial::is_partial;
-pub use progress::{CheckedBytes, terminal_progress_bar};
 pub use prove::{ProveError, RecordToProve, prove, prove_consistency, prove_consistency_from};
 pub use prove::{read_checkpoint, tree_at};
 pub use prune::{DeletedFiles, PruneError, TreeEdge, begins_at, edge, prune, time_at};
-pub use records::{Records, RecordsError, segments};
+pub use read::CheckedBytes;
+pub use records::{LogRecord, Records, RecordsError, segments};
 pub use tiles::{TileWriter, full_tiles, keep_edge};
+pub use visit::{LogOutline, RecordVisitor};
 pub use witness::{
     WitnessError, attach, attach_trusted, cosign, create_witness_key, read_cosigned, read_request,
     read_saved_checkpoint,
@@ -78,6 +79,8 @@ const JOBS_MAX: usize = 8;
 pub struct VerifyOptions {
     /// The trust file. Defaults to `trust.policy` in the data directory.
     pub trust: Option<PathBuf>,
+    /// Whether that default leaves the result incomplete, unless this is a node's data directory.
+    pub needs_own_trust: bool,
     /// A signed checkpoint that the auditor saved earlier.
     pub known: Option<PathBuf>,
     /// A folder with the segments that were pruned from the log. They are verified with it.
@@ -116,12 +119,41 @@ impl VerifyOptions {
 /// export, whose report has [`Report::partial`].
 #[must_use]
 pub fn verify(dir: impl Into<LogFolder>, options: &VerifyOptions) -> Report {
-    let dir = &dir.into();
-    if is_partial(dir) {
-        return partial::verify(dir, options);
+    verify_visiting(&dir.into(), options, &mut ())
+}
+
+/// As [`verify`], and shows `visitor` each record of a whole log as soon as it has been checked.
+/// Only the report says whether those records are authentic, and how many are signed.
+pub fn verify_visiting(
+    dir: &LogFolder,
+    options: &VerifyOptions,
+    visitor: &mut dyn RecordVisitor,
+) -> Report {
+    let mut report = if is_partial(dir) {
+        partial::verify(dir, options)
+    } else {
+        verify_log(dir, options, visitor)
+    };
+    if options.needs_own_trust && options.trust.is_none() && !is_data_directory(dir) {
+        report.doubt_keys();
     }
-    let by = |skipped| match VerifyInputs::find(dir, options, skipped) {
-        Ok(sources) => sources.verify(dir, options),
+    if report.partial.is_none() && report.unsealed() > 0 && !is_data_directory(dir) {
+        report.lacks_checkpoints = has_many_seals(dir, report.signed());
+    }
+    report
+}
+
+/// A node signs each `seal` record within moments, so few of them are ever in its unsigned tail.
+fn has_many_seals(dir: &LogFolder, from: u64) -> bool {
+    const UNSIGNED_SEALS_MAX: usize = 5;
+    let records = Records::open(dir, from).into_iter().flatten().map_while(Result::ok);
+    let mut seals = records.filter(|(_, record)| crate::read::RecordKind::Seal.is_of(record));
+    seals.nth(UNSIGNED_SEALS_MAX).is_some()
+}
+
+fn verify_log(dir: &LogFolder, options: &VerifyOptions, visitor: &mut dyn RecordVisitor) -> Report {
+    let mut by = |skipped| match VerifyInputs::find(dir, options, skipped) {
+        Ok(sources) => sources.verify(dir, options, visitor),
         Err(stop) => Report::of_stop(options.depth, stop),
     };
     let mut report = by(SkippedTreeSource::Tiles);
@@ -135,6 +167,23 @@ pub fn verify(dir: impl Into<LogFolder>, options: &VerifyOptions) -> Report {
     report.known = options.known.is_some();
     restored::explain(dir, options, &mut report);
     report
+}
+
+/// The folder of the default trust file, which is above the log directory.
+fn root_of(dir: &Path) -> PathBuf {
+    default_trust_path(dir).with_file_name("")
+}
+
+/// Whether this is a node's data directory or its log directory. No backup or export has keys.
+#[must_use]
+pub fn is_data_directory(dir: &Path) -> bool {
+    let root = root_of(dir);
+    root.join("keys").is_dir() && root.join("db").is_dir()
+}
+
+/// Whether the log must have its payloads: in a data directory, or beside a backup's state.
+pub(crate) fn has_own_payloads(dir: &Path) -> bool {
+    is_data_directory(dir) || root_of(dir).join("state").is_file()
 }
 
 /// The source of the Merkle tree of the records that are skipped.
@@ -251,7 +300,26 @@ impl VerifyInputs {
         })
     }
 
-    fn verify(self, dir: &LogFolder, options: &VerifyOptions) -> Report {
+    /// The size of the checkpoint that will count in the end, if the log is sound.
+    fn expected_signed(&self) -> u64 {
+        let held = self.held.iter().filter(|held| held.is_quorate()).map(VerifiedCheckpoint::size);
+        let held = held.max().unwrap_or(0);
+        let mut newer = self.sizes.iter().copied().rev().take_while(|size| *size > held);
+        newer.find(|size| counts(&self.log, *size, &self.trust)).unwrap_or(held)
+    }
+
+    fn verify(
+        self,
+        dir: &LogFolder,
+        options: &VerifyOptions,
+        visitor: &mut dyn RecordVisitor,
+    ) -> Report {
+        let first_record = self.skipped.as_ref().map_or(0, Tree::size);
+        visitor.begin(LogOutline {
+            first_record,
+            signed: self.expected_signed(),
+            is_partial: false,
+        });
         let Self {
             log,
             trust,
@@ -294,7 +362,7 @@ impl VerifyInputs {
                     verifier.compare(seen.clone());
                 }
                 verifier.expect(extent);
-                match reading.all_of(source, &mut verifier) {
+                match reading.all_of(source, &mut verifier, visitor) {
                     Ok(()) => verifier.finish(),
                     Err(stop) => verifier.stopped(stop),
                 }
@@ -513,7 +581,9 @@ fn read_trust(
     let bytes = File::open(&path).and_then(|file| read_saved(file, TRUST_BYTES_MAX));
     let bytes = bytes.map_err(|error| {
         let unnamed = match origin {
-            TrustOrigin::BesideLog => "; give the trust file with --trust FILE",
+            TrustOrigin::BesideLog | TrustOrigin::Unconfirmed => {
+                "; give the trust file with --trust FILE"
+            }
             TrustOrigin::Given => "",
         };
         unreadable(&path, &error).because(format!("{error}{unnamed}"))

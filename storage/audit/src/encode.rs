@@ -22,8 +22,8 @@ use crate::record::{
     Access, AdminRecord, Approval, BaselineRecord, CensusRecord, ClockRecord, Common, ConfigRecord,
     ConnectionRecord, DenyAuth, EraseRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
     Manifest, Member, NodeRecord, OutcomeRecord, PolicyRef, PruneRecord, Record, RecordVersion,
-    RecordedPayload, RecordedWorkload, RefusedRecord, Reservation, SealRecord, SoftwareRecord,
-    StateRecord, TextRecord, Verdict,
+    RecordedDecision, RecordedPayload, RecordedWorkload, RefusedRecord, Reservation, SealRecord,
+    SoftwareRecord, StateRecord, TextRecord,
 };
 
 /// Marks the end of a truncated string.
@@ -319,8 +319,8 @@ fn intent(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>, arguments_max: us
     w.optional("tool", record.tool, NAME_BYTES_MAX);
     w.optional("tool_definition", record.tool_definition, ID_BYTES_MAX);
     match record.verdict {
-        Verdict::Allow => w.text("verdict", "allow", ID_BYTES_MAX),
-        Verdict::Deny { rule, pointer, reason, message } => {
+        RecordedDecision::Allow => w.text("verdict", "allow", ID_BYTES_MAX),
+        RecordedDecision::Deny { rule, pointer, reason, message } => {
             w.text("verdict", "deny", ID_BYTES_MAX);
             w.text("rule", rule, POINTER_BYTES_MAX);
             w.optional("pointer", pointer, POINTER_BYTES_MAX);
@@ -383,7 +383,7 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("reported", record.context.reported, WINDOW_BYTES_MAX);
     w.optional("stage", record.context.stage, WINDOW_BYTES_MAX);
     w.more("unreported", record.context.unreported);
-    let is_allowed = matches!(record.verdict, Verdict::Allow);
+    let is_allowed = matches!(record.verdict, RecordedDecision::Allow);
     w.optional("prompt", record.context.prompt.filter(|_| is_allowed), WINDOW_BYTES_MAX);
     if let Some(inputs) = &record.context.inputs {
         w.optional("groups", inputs.groups, GROUPS_BYTES_MAX);

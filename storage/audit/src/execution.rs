@@ -98,6 +98,8 @@ impl OutcomeCause {
             | Self::WaitEnded => matches!(status, "not_sent" | "upstream_down"),
             // These can also end a call that was sent.
             Self::Locked | Self::Redirected | Self::Shutdown => status == "not_sent",
+            // The server refused the handshake that the call needed.
+            Self::Http(_) if status == "not_sent" => true,
             // The server turned the request away. A 403 may come from a tool that has partly run.
             Self::Http(401 | 407) | Self::RATE_LIMITED | Self::SessionUnknown => {
                 status == "rpc_error"
@@ -194,6 +196,7 @@ mod tests {
             ("not_sent", Some("process_limit"), DidNotRun),
             ("not_sent", Some("state_lost"), DidNotRun),
             ("upstream_down", Some("no_session"), DidNotRun),
+            ("not_sent", Some("http_403"), DidNotRun),
             ("rpc_error", Some("http_401"), DidNotRun),
             ("rpc_error", Some("session_unknown"), DidNotRun),
             ("rpc_error", Some("http_403"), MayHaveRun),

@@ -1,5 +1,5 @@
 //! The audit log: records, frames, hash chain, Merkle tree, checkpoints and the verifier. It uses
-//! no cluster, socket, clock, database or policy, and treats everything that it reads as untrusted.
+//! no cluster, socket, database or policy, and treats everything that it reads as untrusted.
 //!
 //! `FORMAT.md` beside this crate is the normative page. Everything but `dir`, `time_input` and
 //! `users` is `no_std`.
@@ -47,6 +47,7 @@ pub mod trust;
 mod user_names;
 #[cfg(feature = "std")]
 pub mod users;
+pub mod verdict;
 pub mod verify;
 
 use alloc::string::String;

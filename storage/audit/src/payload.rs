@@ -9,15 +9,22 @@ mod check;
 mod expiry;
 #[cfg(feature = "std")]
 mod files;
+#[cfg(feature = "std")]
+mod retention;
 
 #[cfg(feature = "std")]
-pub use self::check::{add_payloads, check_payloads, verify_with_payloads};
+pub use self::check::{
+    PACKAGE, add_payloads, check_payloads, require_payloads, require_uploaded_payloads,
+    verify_with_payloads,
+};
 #[cfg(feature = "std")]
 pub use self::expiry::{NeededFile, first_needed_file, first_record_since};
 #[cfg(feature = "std")]
 pub use self::files::{PayloadFiles, expired_before, payload_files};
+#[cfg(feature = "std")]
+pub use self::retention::RecordedRetention;
 pub use crate::record::PayloadRef;
-pub use crate::report::payloads::{DamagedPayloads, PayloadFault, PayloadReport};
+pub use crate::report::payloads::{DamagedPayloads, PayloadFault, PayloadPackage, PayloadReport};
 
 /// The file in the payload folder that has the index of the first record whose payload is retained.
 pub const EXPIRED_FILE: &str = "expired";

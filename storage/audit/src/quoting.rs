@@ -18,7 +18,8 @@ pub fn shown(text: &str) -> String {
 /// Escapes control characters and bidirectional marks, as records do.
 #[must_use]
 pub fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(is_escaped) {
+    // The first test is much faster, and nearly every text passes it.
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) || !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len() + 8);

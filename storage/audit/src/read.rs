@@ -73,6 +73,8 @@ pub enum IntentDecision {
 /// The fields of a record that its checks need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
+    /// The whole record.
+    pub text: &'a str,
     /// `k`
     pub kind: RecordKind,
     pub call: Option<RecordText<'a>>,
@@ -235,7 +237,7 @@ impl<'a> RecordView<'a> {
         let text = core::str::from_utf8(record).map_err(|_| RecordError::Syntax)?;
         let mut c = RecordCursor::new(text);
         let kind = kind(&mut c)?;
-        let mut view = Self::common(kind, &mut c)?;
+        let mut view = Self::common(text, kind, &mut c)?;
         match kind {
             RecordKind::Access => access(&mut c)?,
             RecordKind::Admin => admin(&mut c, &mut view)?,
@@ -294,8 +296,13 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    fn common(kind: RecordKind, c: &mut RecordCursor<'a>) -> Result<Self, RecordError> {
+    fn common(
+        text: &'a str,
+        kind: RecordKind,
+        c: &mut RecordCursor<'a>,
+    ) -> Result<Self, RecordError> {
         Ok(Self {
+            text,
             kind,
             call: c.optional("call")?,
             t: Micros(c.integer("t")?),

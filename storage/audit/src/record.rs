@@ -107,7 +107,7 @@ pub struct IntentRecord<'a> {
     /// Hash of the pinned tool definition, where one is pinned.
     pub tool_definition: Option<&'a str>,
     /// Allow, or deny and why.
-    pub verdict: Verdict<'a>,
+    pub verdict: RecordedDecision<'a>,
     /// Absent: the grant has no policy.
     pub policy: Option<PolicyRef<'a>>,
     /// Revision of the grant that it was decided under.
@@ -289,7 +289,7 @@ pub struct PolicyRef<'a> {
 
 /// Allow, or deny with the rule that says so.
 #[derive(Clone, Copy, Debug)]
-pub enum Verdict<'a> {
+pub enum RecordedDecision<'a> {
     /// Forwarded, once the intent is committed.
     Allow,
     /// Never forwarded; no outcome follows.

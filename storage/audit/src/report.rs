@@ -1,6 +1,7 @@
 //! The verification report, as text and as JSON. The same log and trust file give the same report,
 //! so two auditors can compare theirs.
 
+mod assessment;
 pub(crate) mod payloads;
 
 use alloc::borrow::ToOwned;
@@ -10,7 +11,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-use self::payloads::PayloadReport;
+use self::payloads::{PayloadPackage, PayloadReport};
 use crate::check::Check;
 use crate::examine::Depth;
 use crate::frame::FrameHeader;
@@ -26,11 +27,14 @@ use crate::trust::Trust;
 /// The result of a verification. Alphabetical.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VerificationResult {
+    /// The records are valid, but payloads that they refer to are damaged.
+    Damaged,
     /// Contradicts a checkpoint that the auditor holds.
     Diverged,
     /// Valid, with warnings, such as open calls, records not yet signed, or a paused clock.
     Exceptions,
-    /// The records lack enough trusted signatures, or only some were verified.
+    /// The records lack enough trusted signatures, their only keys are the evidence's own, or only
+    /// some were verified.
     Incomplete,
     /// Changed after it was written.
     Tampered,
@@ -45,6 +49,7 @@ impl VerificationResult {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Damaged => "damaged",
             Self::Diverged => "diverged",
             Self::Exceptions => "exceptions",
             Self::Incomplete => "incomplete",
@@ -182,13 +187,15 @@ pub enum TrustOrigin {
     BesideLog,
     /// The auditor supplied it.
     Given,
+    /// It came with the evidence, and the auditor has not accepted that.
+    Unconfirmed,
 }
 
 /// The report of a verification.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub verdict: VerificationResult,
-    /// The check that failed; `None` for `valid` and `exceptions`.
+    /// The check that failed; `None` if the records match their signatures.
     pub finding: Option<AuditLogFinding>,
     pub depth: Depth,
     pub trust: Option<TrustSource>,
@@ -224,10 +231,14 @@ pub struct Report {
     pub notes: u64,
     /// How many records those checkpoints cover.
     pub covered: CheckpointCoverage,
+    /// The hash of the frame that ends those records. Through the chain, it commits to all of them.
+    pub signed_frame: Option<[u8; 32]>,
     /// The number of newer checkpoints that lack cosignatures that the trust file requires.
     pub uncounted: u64,
     /// Size of the newest of them.
     uncounted_size: u64,
+    /// Whether a copy has more unsigned records than a running node would have had.
+    pub lacks_checkpoints: bool,
     /// Records of each kind.
     pub kinds: KindCounts,
     /// The number of times that the log's clock was paused or a jump was accepted.
@@ -242,7 +253,7 @@ pub struct Report {
     pub newer_records: u64,
     /// Checked records that refer to a payload.
     pub payload_references: u64,
-    /// The state of those payloads, if they were checked. It never changes the result.
+    /// The state of those payloads, if they were checked.
     pub payloads: Option<PayloadReport>,
     /// The findings for a partial export. `records` is then the size of its checkpoint.
     pub partial: Option<PartialFacts>,
@@ -280,12 +291,14 @@ impl Report {
             last_us: Micros(0),
             notes: 0,
             covered: CheckpointCoverage::Nothing,
+            signed_frame: None,
             kinds: KindCounts::default(),
             clock_records: 0,
             open: Vec::new(),
             open_count: 0,
             uncounted: 0,
             uncounted_size: 0,
+            lacks_checkpoints: false,
             newer_members: 0,
             newer_records: 0,
             payload_references: 0,
@@ -340,22 +353,23 @@ impl Report {
     /// The number of records after the newest checkpoint, which are not yet signed.
     #[must_use]
     pub const fn unsealed(&self) -> u64 {
+        self.records.saturating_sub(self.signed())
+    }
+
+    /// The number of records that a checkpoint with a quorum covers.
+    #[must_use]
+    pub const fn signed(&self) -> u64 {
         match self.covered {
-            CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => self.records,
-            CheckpointCoverage::To { size, .. } => self.records.saturating_sub(size),
+            CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => 0,
+            CheckpointCoverage::To { size, .. } => size,
         }
     }
 
-    /// Process exit code: 0 valid, 3 tampered or diverged, 4 incomplete or unreadable.
+    /// Whether the records match the signatures of the keys that were used, so that a further check
+    /// of their contents has a meaning.
     #[must_use]
-    pub const fn exit_code(&self, strictness: Strictness) -> u8 {
-        match (self.verdict, strictness) {
-            (VerificationResult::Valid, _)
-            | (VerificationResult::Exceptions, Strictness::Lenient) => 0,
-            (VerificationResult::Diverged | VerificationResult::Tampered, _) => 3,
-            (VerificationResult::Exceptions, Strictness::Strict)
-            | (VerificationResult::Incomplete | VerificationResult::Unreadable, _) => 4,
-        }
+    pub const fn is_sound(&self) -> bool {
+        self.finding.is_none()
     }
 
     /// The warnings about a valid log, one line each. None if verification failed.
@@ -426,7 +440,7 @@ impl Report {
             say("earlier checkpoints: none was given with --known; pass a saved copy of \
                  log/checkpoint to detect a rewritten or shortened log");
         }
-        if self.trust.as_ref().is_some_and(|trust| trust.origin == TrustOrigin::BesideLog) {
+        if self.trust.as_ref().is_some_and(|trust| trust.origin != TrustOrigin::Given) {
             say("the trust file: it was found next to the log, so it could have been replaced \
                  too; pass your own copy with --trust");
         }
@@ -447,6 +461,7 @@ impl Report {
         json.list("exceptions", exceptions.iter().map(String::as_str));
         let not_checked = self.not_checked();
         json.list("not_checked", not_checked.iter().map(String::as_str));
+        json.optional("next_step", self.assess(Strictness::Lenient).next_step());
         json.text(
             "checked",
             match self.depth {

@@ -372,6 +372,9 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         if let Some(seen) = seen.filter(|seen| seen.frame != frame.hash || self.is_of_other(seen)) {
             return Err(self.unseen(&seen, Check::Seen, VerificationResult::Diverged));
         }
+        if self.report.signed() == records_now {
+            self.report.signed_frame = Some(frame.hash);
+        }
         self.chain = frame.hash;
         self.last = Some(*header);
         // A partial log may begin at any frame number, so saturate.

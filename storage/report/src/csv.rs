@@ -6,19 +6,20 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
-use super::row::{COLUMNS, Cell};
+use super::columns::RowColumn;
+use super::row::Cell;
 use super::show::clean;
 use super::summary::cautions;
-use super::{Evidence, basis, order};
+use super::{Evidence, basis};
 
 /// Characters that begin a formula, including the full-width forms that some spreadsheets accept.
 const FORMULA: [char; 10] = ['=', '+', '-', '@', '\t', '\r', '＝', '＋', '－', '＠'];
 
-pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
-    write!(out, "{}\r\n", COLUMNS.join(","))?;
+pub(super) fn start(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    write!(out, "{}\r\n", RowColumn::ALL.map(RowColumn::name).join(","))?;
     let report = &evidence.report;
     let said = |entry: &'static str, text: String| {
-        [("entry", Cell::Text(entry.into())), ("detail", Cell::Text(text.into()))]
+        [(RowColumn::Entry, Cell::Text(entry.into())), (RowColumn::Detail, Cell::Text(text.into()))]
     };
     let verdict = format!("{}: {}", report.verdict.name(), evidence.verdict());
     line(out, &said("verification", verdict))?;
@@ -39,40 +40,45 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     }
     for (grant, ledger) in &evidence.tally.grants {
         let mut cells = said("grant", ledger.sentence()).to_vec();
-        cells.push(("grant", Cell::Text(tollbook_audit::read::RecordText(grant).decode())));
+        cells
+            .push((RowColumn::Grant, Cell::Text(tollbook_audit::read::RecordText(grant).decode())));
         let label = ledger.label.as_deref();
-        cells.extend(label.map(|label| ("label", Cell::Text(label.into()))));
+        cells.extend(label.map(|label| (RowColumn::Label, Cell::Text(label.into()))));
         line(out, &cells)?;
     }
-    order::rows(evidence, &mut |row| line(out, &row.cells()))
+    Ok(())
 }
 
-fn line(out: &mut dyn Write, cells: &[(&str, Cell<'_>)]) -> io::Result<()> {
-    let known = |(name, _): &(&str, Cell<'_>)| COLUMNS.contains(name);
-    assert!(cells.iter().all(known), "each cell has its column");
-    for (at, column) in COLUMNS.iter().enumerate() {
+pub(super) fn line(
+    out: &mut (impl Write + ?Sized),
+    cells: &[(RowColumn, Cell<'_>)],
+) -> io::Result<()> {
+    let mut by_column = [None; RowColumn::ALL.len()];
+    for (column, cell) in cells {
+        if let Some(place) = by_column.get_mut(*column as usize) {
+            *place = Some(cell);
+        }
+    }
+    for (at, cell) in by_column.into_iter().enumerate() {
         if at > 0 {
             out.write_all(b",")?;
         }
-        match cells.iter().find(|(name, _)| name == column) {
+        match cell {
             None => {}
-            Some((_, Cell::Flag(flag))) => write!(out, "{}", if *flag { "yes" } else { "no" })?,
-            Some((_, Cell::Number(number))) => write!(out, "{number}")?,
-            Some((_, Cell::Text(text))) => quoted(out, text)?,
-            Some((_, Cell::Texts(texts))) => {
-                let texts: Vec<&str> = texts.iter().map(AsRef::as_ref).collect();
-                quoted(out, &texts.join(", "))?;
-            }
+            Some(Cell::Flag(flag)) => out.write_all(if *flag { b"yes" } else { b"no" })?,
+            Some(Cell::Number(number)) => write!(out, "{number}")?,
+            Some(Cell::Text(text)) => quoted(out, text)?,
+            Some(Cell::Texts(texts)) => quoted(out, &texts.join(", "))?,
         }
     }
     out.write_all(b"\r\n")
 }
 
 /// Always quotes the text, so that another locale's separator, such as `;`, does not split it.
-fn quoted(out: &mut dyn Write, text: &str) -> io::Result<()> {
+fn quoted(out: &mut (impl Write + ?Sized), text: &str) -> io::Result<()> {
     let is_formula = text.starts_with(FORMULA) || text.trim_start().starts_with(FORMULA);
     let guard = if is_formula { "'" } else { "" };
     let text = clean(text);
     let text = if text.contains('"') { Cow::Owned(text.replace('"', "\"\"")) } else { text };
-    write!(out, "\"{guard}{text}\"")
+    ["\"", guard, &text, "\""].into_iter().try_for_each(|part| out.write_all(part.as_bytes()))
 }

@@ -12,9 +12,9 @@ use sha2::{Digest as _, Sha256};
 
 use super::partial::{PartialPlan, checkpoint_of, select};
 use super::show::clean;
-use super::{Evidence, EvidenceQuery, Format, RecheckSummary, report};
+use super::{Evidence, EvidenceQuery, Format, RecheckSummary, WRITE_BYTES, report_with};
 use tollbook_audit::dir::{
-    self, VerifyOptions, entry_in_the_way, list, log_dir, open_file, trust_path,
+    self, RecordVisitor, VerifyOptions, entry_in_the_way, list, log_dir, open_file, trust_path,
 };
 use tollbook_audit::hex;
 use tollbook_audit::layout::{
@@ -26,14 +26,13 @@ use tollbook_audit::report::Report;
 use tollbook_audit::users::AmbiguousUser;
 
 /// The file of an export that holds the calls' payloads, encrypted to the auditor.
-pub const PAYLOADS_FILE: &str = "payloads.jsonl.age";
+pub const PAYLOADS_FILE: &str = tollbook_audit::payload::PACKAGE;
 
 const README: &str = include_str!("pack.txt");
 const PARTIAL_README: &str = include_str!("partial.txt");
 const PAYLOADS_README: &str = include_str!("payloads.txt");
 /// The most grants that an error lists.
 const GRANTS_NAMED_MAX: usize = 10;
-const WRITE_BYTES: usize = 256 * 1024;
 /// The log's folder in an export, as in a data directory.
 const LOG: &str = "log";
 /// The folder of hash tiles, which can be rebuilt from the records.
@@ -152,17 +151,19 @@ pub fn export(
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
 ) -> Result<Evidence, ExportError> {
-    stage_export(dir, out, wanted, options, &mut |_| ())?.finish()
+    stage_export(dir, out, wanted, options, &mut |_| (), &mut ())?.finish()
 }
 
 /// The first step of [`export`]: copies and verifies the records. For a partial export, `selected`
-/// is called before the checkpoint is chosen, so that it can ask a node for a census.
+/// is called before the checkpoint is chosen, so that it can ask a node for a census. `visitor`
+/// shares the verification of the exported records.
 pub fn stage_export(
     dir: &Path,
     out: &Path,
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
     selected: &mut dyn FnMut(&PartialSelection),
+    visitor: &mut dyn RecordVisitor,
 ) -> Result<StagedExport, ExportError> {
     if dir::is_partial(dir) {
         return Err(ExportError::Partial);
@@ -172,13 +173,16 @@ pub fn stage_export(
     // The trust file may be a symlink, unlike the log's files.
     let trust = fs::canonicalize(&trust).unwrap_or(trust);
     pack.copy(&trust, TRUST)?;
+    // The copy has the keys of its source, so it is as trusted as that.
+    let needs_own_trust = options.needs_own_trust && !dir::is_data_directory(dir);
+    let of_copy = &VerifyOptions { needs_own_trust, ..options.clone() };
     let evidence = if wanted.is_filtered() {
         // The note names other users, so it is for the operator and stays out of the files.
         let note = pack.partial(dir, wanted, options, selected)?;
-        Evidence { note, ..report(out, &EvidenceQuery::default(), options) }
+        Evidence { note, ..report_with(&out.into(), &EvidenceQuery::default(), of_copy, visitor) }
     } else {
         pack.whole(dir)?;
-        report(out, wanted, options)
+        report_with(&out.into(), wanted, of_copy, visitor)
     };
     Ok(StagedExport { pack, evidence })
 }
@@ -229,9 +233,13 @@ impl StagedExport {
     /// Writes the report, the instructions and the checksums.
     pub fn finish(self) -> Result<Evidence, ExportError> {
         let Self { mut pack, evidence } = self;
-        for (name, format) in [("report.html", Format::Html), ("report.csv", Format::Csv)] {
-            pack.write(name, |out| evidence.write(format, out))?;
-        }
+        let mut html = pack.create("report.html")?;
+        let mut csv = pack.create("report.csv")?;
+        let written =
+            evidence.write_each(&mut [(Format::Html, &mut html), (Format::Csv, &mut csv)]);
+        written.map_err(|source| at(&pack.out.join("report.html"), source))?;
+        pack.close("report.html", html)?;
+        pack.close("report.csv", csv)?;
         let readme = readme(&evidence, pack.sums.contains_key(PAYLOADS_FILE));
         pack.write("README.txt", |out| out.write_all(readme.as_bytes()))?;
         pack.finish()?;

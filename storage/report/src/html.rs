@@ -5,6 +5,7 @@ mod chart;
 mod paper;
 mod summary;
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use tollbook_audit::execution::Execution;
@@ -12,12 +13,12 @@ use tollbook_audit::execution::Execution;
 use super::events::EventGroup;
 use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural, span};
-use super::{Evidence, basis, order, time};
+use super::{Evidence, basis, time};
 use tollbook_audit::read::RecordText;
 
 const STYLE: &str = include_str!("page.css");
 
-pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn start(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     head(evidence, out)?;
     evidence.paper.iter().try_for_each(|tested| paper::write(tested, out))?;
     summary::write(evidence, out)?;
@@ -25,21 +26,33 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     chart::timeline(out, &evidence.tally.timeline)?;
     grants(evidence, out)?;
     out.write_all(b"<div class=\"names\">\n")?;
-    chart::names(out, "Calls by tool", &evidence.tally.tools)?;
-    chart::names(out, "Denied by rule", &evidence.tally.rules)?;
+    chart::names(out, "Calls by user", &evidence.tally.calls.users)?;
+    chart::names(out, "Calls by tool", &evidence.tally.calls.tools)?;
+    chart::names(out, "Denied by rule", &evidence.tally.calls.rules)?;
     chart::names(out, "Allowed calls by outcome", &evidence.tally.ends.statuses)?;
     chart::names(out, "Allowed calls by execution", &evidence.tally.ends.executions)?;
     out.write_all(b"</div>\n")?;
     events(evidence, out)?;
     facts(evidence, out)?;
-    entries(evidence, out)?;
+    out.write_all(
+        b"<section class=\"entries\">\n<h2>Who did what</h2>\n<div class=\"scroll\">\
+          <table class=\"log\">\n<thead><tr><th>Time (UTC)</th><th>Who</th><th>Call</th>\
+          <th>Decision</th><th>Outcome</th><th class=\"n\">Records</th></tr></thead>\n<tbody>\n",
+    )
+}
+
+pub(super) fn end(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    out.write_all(b"</tbody>\n</table></div>\n</section>\n")?;
     let rows = plural(evidence.tally.rows, "line");
     writeln!(out, "<p class=\"soft\">End of the report: {rows}.</p>\n</body>\n</html>")
 }
 
 /// Escapes untrusted text for HTML.
-fn esc(text: &str) -> String {
+fn esc(text: &str) -> Cow<'_, str> {
     let text = clean(text);
+    if !text.bytes().any(|byte| matches!(byte, b'&' | b'<' | b'>' | b'"' | b'\'')) {
+        return text;
+    }
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -51,13 +64,13 @@ fn esc(text: &str) -> String {
             c => out.push(c),
         }
     }
-    out
+    out.into()
 }
 
 fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
     let (whom, when) = (esc(&whom), esc(&when));
-    let verdict = evidence.report.verdict.name();
+    let verdict = evidence.result_word();
     let title = match &evidence.paper {
         Some(tested) => format!("{}: {}, {when}", paper::result_word(tested), tested.title),
         None => format!("Audit report: {whom}, {when} ({verdict})"),
@@ -139,17 +152,7 @@ fn facts(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(b"</dl>\n")
 }
 
-fn entries(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
-    out.write_all(
-        b"<section class=\"entries\">\n<h2>Who did what</h2>\n<div class=\"scroll\">\
-          <table class=\"log\">\n<thead><tr><th>Time (UTC)</th><th>Who</th><th>Call</th>\
-          <th>Decision</th><th>Outcome</th><th class=\"n\">Records</th></tr></thead>\n<tbody>\n",
-    )?;
-    order::rows(evidence, &mut |line| row(out, line))?;
-    out.write_all(b"</tbody>\n</table></div>\n</section>\n")
-}
-
-fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
+pub(super) fn row(out: &mut impl Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let class = match &row.what {
         RowContent::Note { .. } => "note",
         RowContent::Call(_) if row.is_open() => "open",
@@ -187,20 +190,19 @@ fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
 }
 
 /// Writes a call's cells: the caller, the tool, the decision and the outcome.
-fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -> io::Result<()> {
+fn called(out: &mut impl Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -> io::Result<()> {
     write!(out, "<td>{}", esc(row.label.as_deref().unwrap_or("")))?;
     small(out, row.grant.as_deref())?;
-    let owner = call.owner.as_deref().map(|owner| format!("owner {owner}"));
-    small(out, owner.as_deref())?;
-    let client = (!call.client.is_empty()).then(|| format!("client {}", call.client));
-    small(out, client.as_deref())?;
-    let from = call.from.as_deref().map(|from| format!("from {from}"));
-    small(out, from.as_deref())?;
+    labelled(out, "owner ", call.owner.as_deref())?;
+    if !call.client.is_empty() {
+        labelled(out, "client ", Some(&call.client))?;
+    }
+    labelled(out, "from ", call.from.as_deref())?;
     let (tool, server) = (esc(call.target()), esc(&call.server));
-    let arguments = esc(&call.arguments());
+    let arguments = call.arguments();
     write!(out, "</td><td>{server}: <b>{tool}</b>")?;
     if !arguments.is_empty() {
-        write!(out, "<small>with {arguments}</small>")?;
+        labelled(out, "with ", Some(&arguments))?;
     }
     write!(out, "</td><td><span class=\"v\">{}</span>", call.decision())?;
     if let Some(rule) = &call.rule {
@@ -210,9 +212,9 @@ fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -
     let is_asked = call.decision() == "ask";
     small(out, is_asked.then_some("sent for approval").or(call.reason.as_deref()))?;
     small(out, call.message.as_deref())?;
-    let policy = call.policy.as_ref();
-    let policy = policy.map(|(name, revision)| format!("policy {name}, revision {revision}"));
-    small(out, policy.as_deref())?;
+    if let Some((name, revision)) = &call.policy {
+        write!(out, "<small>policy {}, revision {revision}</small>", esc(name))?;
+    }
     small(out, call.remark())?;
     out.write_all(b"</td><td>")?;
     match &row.end {
@@ -230,9 +232,12 @@ fn called(out: &mut dyn Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) -
     out.write_all(b"</td>")
 }
 
-fn small(out: &mut dyn Write, text: Option<&str>) -> io::Result<()> {
-    match text {
-        Some(text) => write!(out, "<small>{}</small>", esc(text)),
-        None => Ok(()),
-    }
+fn small(out: &mut impl Write, text: Option<&str>) -> io::Result<()> {
+    labelled(out, "", text)
+}
+
+fn labelled(out: &mut impl Write, label: &str, text: Option<&str>) -> io::Result<()> {
+    let Some(text) = text else { return Ok(()) };
+    let parts = ["<small>", label, &esc(text), "</small>"];
+    parts.into_iter().try_for_each(|part| out.write_all(part.as_bytes()))
 }

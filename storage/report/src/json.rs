@@ -5,15 +5,17 @@ use std::io::{self, Write};
 use super::row::{Cell, EvidenceRow};
 use super::summary::OversightTotals;
 use super::tally::{CallsByName, DecisionCounts, GrantTotals};
-use super::{Evidence, basis, order, recheck, time};
+use super::{Evidence, basis, recheck, time};
 use tollbook_audit::quoting::ReportJson;
 use tollbook_audit::read::RecordText;
 
-pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn start(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let wanted = &evidence.wanted;
     let tally = &evidence.tally;
     let mut head = ReportJson::default();
     head.integer("format", 1);
+    head.text("result", evidence.result_word());
+    head.optional("next_step", evidence.assess().next_step());
     head.raw("verification", &evidence.report.to_json());
     head.optional("warning", evidence.warning());
     head.optional("grant", wanted.grant.as_deref());
@@ -28,24 +30,18 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
     head.raw("recheck", &recheck::to_json(evidence.recheck.as_ref()));
     let grants = tally.grants.iter().map(|(id, ledger)| grant(id, ledger));
     head.raw("grants", &list(grants));
-    head.raw("servers", &names(&tally.servers));
+    head.raw("servers", &names(&tally.calls.servers));
+    head.raw("users", &names(&tally.calls.users));
     head.raw("oversight", &oversight(&tally.oversight));
     head.raw("events", &tally.oversight.events.to_json(&tally.actors));
-    head.raw("tools", &names(&tally.tools));
-    head.raw("rules", &names(&tally.rules));
+    head.raw("tools", &names(&tally.calls.tools));
+    head.raw("rules", &names(&tally.calls.rules));
     head.raw("outcomes", &names(&tally.ends.statuses));
     head.raw("executions", &names(&tally.ends.executions));
     head.integer("row_count", tally.rows);
     let head = head.finish();
     let open = head.strip_suffix('}').unwrap_or(&head);
-    write!(out, "{open},\"rows\":[")?;
-    let mut separator = "\n";
-    order::rows(evidence, &mut |line| {
-        write!(out, "{separator}{}", row(line))?;
-        separator = ",\n";
-        Ok(())
-    })?;
-    out.write_all(b"\n]}\n")
+    write!(out, "{open},\"rows\":[")
 }
 
 fn oversight(totals: &OversightTotals) -> String {
@@ -100,9 +96,10 @@ fn names(names: &CallsByName) -> String {
     }))
 }
 
-fn row(row: &EvidenceRow<'_>) -> String {
+pub(super) fn row(row: &EvidenceRow<'_>) -> String {
     let mut json = ReportJson::default();
-    for (name, cell) in row.cells() {
+    for (column, cell) in row.cells() {
+        let name = column.name();
         match cell {
             Cell::Flag(flag) => json.raw(name, if flag { "true" } else { "false" }),
             Cell::Number(number) => json.raw(name, &number.to_string()),

@@ -3,15 +3,15 @@
 //! A report shows only what the records say, with the verification result at the top. A log that
 //! fails verification still gets a report, marked accordingly, so that it can be investigated.
 //!
-//! After verification, the log is read once for the totals, which precede the entries, and once
-//! each time the report is written. Each pass checks that it sees the same data as the previous
-//! one. As in the verifier, memory grows with the number of open calls and grants, not with the
-//! log.
+//! The totals, which precede the entries, come from the verifier's own pass. The log is read once
+//! more when the report is written, and that pass checks that it sees the same data. As in the
+//! verifier, memory grows with the number of open calls and grants, not with the log.
 
 mod accounting;
 mod actors;
 mod approvers;
 mod basis;
+mod columns;
 mod control;
 mod csv;
 mod events;
@@ -22,6 +22,7 @@ mod money;
 mod order;
 mod paper;
 mod partial;
+mod passes;
 mod recheck;
 mod retention;
 mod review;
@@ -36,34 +37,33 @@ mod text;
 
 use std::fmt;
 use std::io::{self, BufWriter, Write};
-use std::ops::Range;
 use std::path::Path;
 
+use self::passes::BothVisitors;
+use self::row::EvidenceRow;
 use self::scope::EvidenceScope;
 use self::tally::EvidenceTotals;
 use tollbook_audit::check::Check;
-use tollbook_audit::dir::{self, PartialRecords, Records, VerifyOptions};
+use tollbook_audit::dir::{LogFolder, LogOutline, LogRecord, RecordVisitor, VerifyOptions};
 use tollbook_audit::execution::Execution;
-use tollbook_audit::layout::SEGMENTS;
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::read::RecordView;
 use tollbook_audit::record::Micros;
-use tollbook_audit::report::{CheckpointCoverage, Report, VerificationResult};
+use tollbook_audit::report::{CheckpointCoverage, Report, Strictness, VerificationResult};
 use tollbook_audit::time;
 use tollbook_audit::time_input::{TimeInput, TimeInputError};
-use tollbook_audit::tree::{Hash, leaf_hash};
 use tollbook_audit::users::AmbiguousUser;
-use tollbook_audit::verify::{Depth, VerifyFailure};
+use tollbook_audit::verdict::Verdict;
 
 pub use accounting::{Accounting, ItemClass};
 pub use export::{ExportError, PAYLOADS_FILE, StagedExport, export, stage_export};
 pub use money::PaperMoney;
 pub use paper::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
+pub use passes::verify_with;
 pub use recheck::RecheckSummary;
 pub use signed::SignedRecords;
 
-/// The error when a pass sees different data than the previous pass.
-const CHANGED: &str = "the log changed while it was read";
+const WRITE_BYTES: usize = 256 * 1024;
 
 /// The scope of a report: one grant, one user or all, and a period.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -188,6 +188,38 @@ impl Format {
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|format| format.name() == name)
     }
+
+    fn write_start(self, evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+        match self {
+            Self::Csv => csv::start(evidence, out),
+            Self::Html => html::start(evidence, out),
+            Self::Json => json::start(evidence, out),
+            Self::Text => text::start(evidence, out),
+        }
+    }
+
+    fn write_row(
+        self,
+        row: &EvidenceRow<'_>,
+        is_first: bool,
+        out: &mut impl Write,
+    ) -> io::Result<()> {
+        match self {
+            Self::Csv => csv::line(out, &row.cells()),
+            Self::Html => html::row(out, row),
+            Self::Json => write!(out, "{}\n{}", if is_first { "" } else { "," }, json::row(row)),
+            Self::Text => text::row(out, row),
+        }
+    }
+
+    fn write_end(self, evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+        match self {
+            Self::Csv => Ok(()),
+            Self::Html => html::end(evidence, out),
+            Self::Json => out.write_all(b"\n]}\n"),
+            Self::Text => text::end(evidence, out),
+        }
+    }
 }
 
 /// A report that can be written in any [`Format`].
@@ -198,7 +230,7 @@ pub struct Evidence {
     pub recheck: Option<RecheckSummary>,
     /// An auditor's own test, which the HTML report shows first.
     pub paper: Option<WorkingPaper>,
-    dir: dir::LogFolder,
+    dir: LogFolder,
     wanted: EvidenceQuery,
     /// Whether the query may leave out verified records.
     is_narrowed: bool,
@@ -214,62 +246,37 @@ pub struct Evidence {
 /// the totals for the query.
 #[must_use]
 pub fn report(
-    dir: impl Into<dir::LogFolder>,
+    dir: impl Into<LogFolder>,
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
 ) -> Evidence {
-    let dir = &dir.into();
-    let mut report = dir::verify(dir, options);
+    report_with(&dir.into(), wanted, options, &mut ())
+}
+
+/// As [`report`], and lets `visitor` share the pass, as [`verify_with`] does.
+#[must_use]
+pub fn report_with(
+    dir: &LogFolder,
+    wanted: &EvidenceQuery,
+    options: &VerifyOptions,
+    visitor: &mut dyn RecordVisitor,
+) -> Evidence {
+    // A report on a partial export covers only its period, which no signature covers.
+    let selection = tollbook_audit::dir::partial::selection(dir);
+    let covered = selection.map_or_else(|| wanted.clone(), |selection| wanted.within(&selection));
+    // All records of a partial export are those of its own grants, so they need no filter.
+    let filter = EvidenceQuery { from: covered.from, until: covered.until, ..wanted.clone() };
+    let scope = EvidenceScope::find(dir, &filter);
+    let mut counter = TotalsVisitor { scope: &scope, tally: EvidenceTotals::default() };
+    let (mut report, signed) = verify_with(dir, options, &mut BothVisitors(&mut counter, visitor));
+    let mut tally = counter.tally;
+    tally.finish();
+    // A partial export has no roles but its user's, and a failed check casts doubt on all.
+    tally.actors.is_incomplete |= report.partial.is_some() || !report.is_sound();
     // The report's recipient has no use for the full path, and the hash identifies the file.
     if let Some(trust) = &mut report.trust {
         let name = Path::new(&trust.file).file_name();
         trust.file = name.map_or_else(String::new, |name| name.to_string_lossy().into_owned());
-    }
-    // A node may still be writing, so report only the verified records. If verification failed,
-    // report all readable records.
-    let is_sound = report.finding.is_none();
-    let end = if is_sound { report.records } else { u64::MAX };
-    let selection = report.partial.as_ref().map(|partial| &partial.selection);
-    let covered = selection.map_or_else(|| wanted.clone(), |selection| wanted.within(selection));
-    // All records of a partial export are those of its own grants, so they need no filter.
-    let filter = EvidenceQuery { from: covered.from, until: covered.until, ..wanted.clone() };
-    let scope = EvidenceScope::find(dir, &filter, end);
-    let (mut signed, root) = signed(&report);
-    let mut tally = EvidenceTotals::new(signed);
-    let mut add = |index, record: &[u8]| {
-        if let Some((text, view)) = parse(record) {
-            tally.add(&scope, index, text, &view);
-        }
-        Ok(())
-    };
-    let (read, read_root) = if report.partial.is_some() {
-        each_of_partial(dir, 0..end, add)
-    } else {
-        // Start from the tree of the pruned records, as the verification did.
-        let mut tree = dir::tree_before(dir, report.first_record).unwrap_or_default();
-        let read = each(dir, 0..end, |index, record| {
-            if tree.size() < signed {
-                tree.push(leaf_hash(record));
-            }
-            add(index, record)
-        });
-        (read, tree.root())
-    };
-    tally.finish();
-    // A partial export has no roles but its user's, and a failed check casts doubt on all.
-    tally.actors.is_incomplete |= report.partial.is_some() || !is_sound;
-    let is_same = signed == 0 || read_root == root;
-    if !is_same {
-        signed = 0;
-    }
-    let failure = match read {
-        Ok(next) if next < end || !is_same => Some(CHANGED.to_owned()),
-        Ok(_) => None,
-        Err(error) => Some(error.to_string()),
-    };
-    if let Some(failure) = failure.filter(|_| is_sound) {
-        let stop = VerifyFailure::at_file(VerificationResult::Unreadable, SEGMENTS, Check::Read);
-        report.stop(stop.because(failure));
     }
     Evidence {
         recheck: None,
@@ -285,24 +292,51 @@ pub fn report(
     }
 }
 
-/// The number of records that were verified as signed, and their root. A later fault does not
-/// affect them. But none counts if the log contradicts the auditor's checkpoint, because the signer
-/// has then signed two histories.
-const fn signed(report: &Report) -> (u64, Hash) {
-    match (report.depth, report.verdict, report.covered) {
-        (Depth::Chain, _, _) | (_, VerificationResult::Diverged, _) => (0, [0; 32]),
-        (Depth::Full, _, CheckpointCoverage::To { size, root }) => (size, root),
-        (Depth::Full, _, CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing) => {
-            (0, [0; 32])
-        }
+struct TotalsVisitor<'s> {
+    scope: &'s EvidenceScope,
+    tally: EvidenceTotals,
+}
+
+impl RecordVisitor for TotalsVisitor<'_> {
+    fn begin(&mut self, outline: LogOutline) {
+        self.tally = EvidenceTotals::new(outline.signed);
+    }
+
+    fn visit(&mut self, record: LogRecord<'_>, view: &RecordView<'_>) {
+        self.tally.add(self.scope, record, view);
     }
 }
 
 impl Evidence {
-    /// The verification result, whose exit code is also the report's.
     #[must_use]
     pub const fn verification(&self) -> &Report {
         &self.report
+    }
+
+    /// The verdict of the verification, and of the recheck if there was one.
+    pub fn assess(&self) -> Verdict {
+        let mut verdict = self.report.assess(Strictness::Lenient);
+        if let Some(recheck) = &self.recheck {
+            verdict.join(recheck.verdict.clone());
+        }
+        if self.scope.is_unnamed() {
+            let advice = "correct `--user` or `--grant`; `audit access` lists the names";
+            verdict.unchecked("the user or grant, which no record names", advice);
+        }
+        if self.report.is_sound() && self.scope.until < self.report.first_us {
+            let advice = "correct `--until`, or use an earlier audit log";
+            verdict.unchecked("the period, which ends before the first record", advice);
+        }
+        verdict
+    }
+
+    /// The word for the worse one of the verification and the recheck.
+    fn result_word(&self) -> &str {
+        let of_log = self.report.assess(Strictness::Lenient).conclusion();
+        match &self.recheck {
+            Some(recheck) if recheck.verdict.conclusion() > of_log => &recheck.result,
+            Some(_) | None => self.report.verdict.name(),
+        }
     }
 
     /// A notice that other users have had the requested name. It is not part of the report.
@@ -320,14 +354,28 @@ impl Evidence {
     /// Writes the report. The same log and options give the same bytes. Fails if `out` fails, or if
     /// the log has changed since it was verified.
     pub fn write(&self, format: Format, out: &mut dyn Write) -> io::Result<()> {
-        let mut out = BufWriter::new(out);
-        match format {
-            Format::Csv => csv::write(self, &mut out),
-            Format::Html => html::write(self, &mut out),
-            Format::Json => json::write(self, &mut out),
-            Format::Text => text::write(self, &mut out),
-        }?;
-        out.flush()
+        self.write_each(&mut [(format, out)])
+    }
+
+    /// Writes the report in several formats, with one pass over the log.
+    fn write_each(&self, outputs: &mut [(Format, &mut dyn Write)]) -> io::Result<()> {
+        let buffered = outputs.iter_mut();
+        let buffered =
+            buffered.map(|(format, out)| (*format, BufWriter::with_capacity(WRITE_BYTES, out)));
+        let mut outputs = Vec::from_iter(buffered);
+        for (format, out) in &mut outputs {
+            format.write_start(self, out)?;
+        }
+        let mut is_first = true;
+        order::rows(self, &mut |row| {
+            let is_first = std::mem::take(&mut is_first);
+            outputs.iter_mut().try_for_each(|(format, out)| format.write_row(row, is_first, out))
+        })?;
+        for (format, out) in &mut outputs {
+            format.write_end(self, out)?;
+            out.flush()?;
+        }
+        Ok(())
     }
 
     /// The verification result in plain words.
@@ -335,6 +383,13 @@ impl Evidence {
         let check = self.report.finding.as_ref().map(|finding| finding.check);
         let is_partial = self.report.partial.is_some();
         match self.report.verdict {
+            VerificationResult::Incomplete if self.report.is_sound() => {
+                "NOT PROVEN. The records match the keys that came with them, so anyone could have \
+                 written them."
+            }
+            VerificationResult::Damaged => {
+                "The audit log is valid, but payloads that it refers to are damaged."
+            }
             VerificationResult::Valid | VerificationResult::Exceptions if is_partial => {
                 "These records are an extract of a signed audit log. None was changed since it was \
                  signed, and the calls of each grant are numbered without a gap."
@@ -404,52 +459,4 @@ impl Evidence {
             Some(_) => "No record in this audit log names such a grant of that user.",
         })
     }
-}
-
-/// Passes the records of a range to `see`, in order. Returns the next index.
-fn each(
-    dir: impl Into<dir::LogFolder>,
-    range: Range<u64>,
-    mut see: impl FnMut(u64, &[u8]) -> io::Result<()>,
-) -> io::Result<u64> {
-    let dir = &dir.into();
-    if dir::is_partial(dir) {
-        return each_of_partial(dir, range, see).0;
-    }
-    let mut next = range.start;
-    let mut records = Records::open(dir, next)?;
-    while next < range.end {
-        let Some(record) = records.next() else { break };
-        let (index, record) = record.map_err(io::Error::other)?;
-        next = index + 1;
-        see(index, &record)?;
-    }
-    Ok(next)
-}
-
-/// As [`each`], with the root of the tree up to the last record that was read.
-fn each_of_partial(
-    dir: &Path,
-    range: Range<u64>,
-    mut see: impl FnMut(u64, &[u8]) -> io::Result<()>,
-) -> (io::Result<u64>, Hash) {
-    let mut root = [0; 32];
-    let mut read = || {
-        let mut records = PartialRecords::open(dir, u64::MAX).map_err(signed::io_error)?;
-        while records.tree().size() < range.end
-            && let Some((index, record)) = records.read().map_err(signed::io_error)?
-        {
-            if range.contains(&index) {
-                see(index, record)?;
-            }
-        }
-        root = records.tree().root();
-        Ok(records.tree().size())
-    };
-    (read(), root)
-}
-
-/// `None` for a malformed record. Callers skip it, since verification has reported the first one.
-fn parse(record: &[u8]) -> Option<(&str, RecordView<'_>)> {
-    Some((std::str::from_utf8(record).ok()?, RecordView::parse(record).ok()?))
 }

@@ -10,9 +10,11 @@ use std::io;
 
 use blake3::Hasher;
 
+use super::Evidence;
 use super::approvers::RecentApprovers;
+use super::passes::{CHANGED, each};
 use super::row::{EvidenceRow, OutcomeFields};
-use super::{CHANGED, Evidence, each, parse};
+use tollbook_audit::dir::LogRecord;
 use tollbook_audit::read::{IntentDecision, RecordView};
 
 /// The receiver of report rows.
@@ -33,9 +35,9 @@ pub(super) fn rows(evidence: &Evidence, sink: &mut Sink<'_>) -> io::Result<()> {
         approvers: evidence.tally.earlier.approvers.clone(),
         sum: Hasher::new(),
     };
-    let next = each(&evidence.dir, range.clone(), |index, record| {
-        if let Some((text, view)) = parse(record) {
-            order.add(index, text, &view);
+    let next = each(&evidence.dir, range.clone(), |record| {
+        if let Ok(view) = RecordView::parse(record.bytes) {
+            order.add(record, &view);
         }
         order.emit(sink)
     })?;
@@ -71,12 +73,13 @@ enum AwaitedOutcome {
 }
 
 impl RowQueue<'_> {
-    fn add(&mut self, index: u64, record: &str, view: &RecordView<'_>) {
+    fn add(&mut self, LogRecord { index, digest, .. }: LogRecord<'_>, view: &RecordView<'_>) {
+        let record = view.text;
         if let Some(call) = view.call
             && let Some(&line) = self.awaited.get(call.raw())
             && let Some(ended) = OutcomeFields::of_call(index, record, view)
         {
-            self.sum.update(record.as_bytes());
+            self.sum.update(digest);
             // If no other outcome follows, the row has this one from the first pass.
             if ended.is_not_reported() {
                 return;
@@ -92,7 +95,7 @@ impl RowQueue<'_> {
         if !scope.is_in_time(view.t) || !scope.touches(index, view, record) {
             return;
         }
-        self.sum.update(record.as_bytes());
+        self.sum.update(digest);
         self.approvers.add(view, record);
         let mut end = AwaitedOutcome::Known(None);
         if view.verdict == Some(IntentDecision::Allow) {

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::hex;
 use tollbook_audit::report::{CheckpointCoverage, Report, Strictness};
+use tollbook_audit::verdict::{Conclusion, Verdict};
 
-use crate::accounting::Accounting;
+use crate::accounting::{Accounting, ItemClass};
 use crate::money::PaperMoney;
 
 /// How a finding counts for the result.
@@ -104,8 +105,9 @@ pub struct WorkingPaper {
     pub gaps: Vec<String>,
     /// The first findings of each kind.
     pub findings: Vec<PaperFinding>,
-    /// The exit code of a verification that has failed.
-    failure: Option<u8>,
+    /// The verdict of each log's verification.
+    logs: Vec<Verdict>,
+    has_unsound_log: bool,
 }
 
 impl WorkingPaper {
@@ -134,14 +136,13 @@ impl WorkingPaper {
         basis.extend(log.trust.as_ref().map(|trust| ("trust file SHA-256", trust.sha256.clone())));
         let limits = log.not_checked().into_iter().filter(|it| !it.starts_with("policy decisions"));
         basis.extend(limits.map(|line| ("not verified", line)));
-        let failure = Some(log.exit_code(Strictness::Lenient)).filter(|code| *code != 0);
-        // Tampering has the lower exit code, and is the more important result.
-        self.failure = self.failure.into_iter().chain(failure).min();
+        self.logs.push(log.assess(Strictness::Lenient));
+        self.has_unsound_log |= !log.is_sound();
     }
 
     #[must_use]
     pub const fn is_verified(&self) -> bool {
-        self.failure.is_none()
+        !self.has_unsound_log
     }
 
     /// Counts one more of a kind, and returns its total.
@@ -181,17 +182,31 @@ impl WorkingPaper {
         self.totals.iter().filter(|(kind, _)| kind.weight == weight).map(|(_, total)| total).sum()
     }
 
-    /// The result as a word, and the exit code. Only here can a test pass.
+    pub fn assess(&self) -> Verdict {
+        let mut verdict = Verdict::after(self.logs.len(), "name an audit log");
+        self.logs.iter().for_each(|log| verdict.join(log.clone()));
+        let exceptions = self.total_of(FindingWeight::Exception);
+        verdict.failed_times(exceptions, "exceptions", "find the cause of each listed exception");
+        for gap in &self.gaps {
+            verdict.unchecked(gap, gap);
+        }
+        let advice = "supply what the findings above ask for, or narrow the test with its flags";
+        let undetermined = self.total_of(FindingWeight::Unchecked);
+        verdict.unchecked_times(undetermined, "undetermined findings", advice);
+        for (subject, accounting) in self.accountings().filter(|(_, it)| !it.is_complete()) {
+            let untested = accounting.count(ItemClass::Untested);
+            verdict.unchecked(format!("untested {subject}: {untested}"), advice);
+        }
+        verdict
+    }
+
+    /// The result as a word.
     #[must_use]
-    pub fn result(&self) -> (&'static str, u8) {
-        let is_complete = self.total_of(FindingWeight::Unchecked) == 0
-            && self.gaps.is_empty()
-            && self.accountings().all(|(_, accounting)| accounting.is_complete());
-        match self.failure {
-            Some(code) => ("unverified", code),
-            None if self.total_of(FindingWeight::Exception) > 0 => ("exceptions", 3),
-            None if is_complete => ("passed", 0),
-            None => ("incomplete", 4),
+    pub fn result(&self) -> &'static str {
+        match self.assess().conclusion() {
+            _ if self.has_unsound_log => "unverified",
+            Conclusion::Failed => "exceptions",
+            conclusion @ (Conclusion::Passed | Conclusion::Incomplete) => conclusion.name(),
         }
     }
 

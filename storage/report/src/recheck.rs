@@ -3,9 +3,10 @@
 
 use super::show::{clean, count};
 use tollbook_audit::quoting::ReportJson;
+use tollbook_audit::verdict::Verdict;
 
 /// What a recheck of the allowed calls found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecheckSummary {
     /// Allowed calls that passed every check.
     pub confirmed: u64,
@@ -15,8 +16,11 @@ pub struct RecheckSummary {
     pub violated: u64,
     /// Allowed calls for which at least one check was impossible.
     pub not_checkable: u64,
+    /// Allowed calls whose arguments are gone, as signed records explain.
+    pub excluded: u64,
     /// The result in words, without a full stop, such as `enforced` or `violated`.
     pub result: String,
+    pub verdict: Verdict,
 }
 
 /// The lines of the summary page. `is_narrowed` says that the report leaves out verified calls.
@@ -35,6 +39,12 @@ pub(super) fn lines(recheck: Option<&RecheckSummary>, is_narrowed: bool) -> Vec<
         lines.push(format!(
             "Left to the client's prompt, whose answer is not recorded: {}.",
             count(recheck.left_to_prompt)
+        ));
+    }
+    if recheck.excluded > 0 {
+        let excluded = count(recheck.excluded);
+        lines.push(format!(
+            "Excluded, as their arguments expired, were erased or omitted: {excluded}."
         ));
     }
     if is_narrowed {
@@ -56,5 +66,8 @@ pub(super) fn to_json(recheck: Option<&RecheckSummary>) -> String {
     }
     json.integer("violated", recheck.violated);
     json.integer("not_checkable", recheck.not_checkable);
+    if recheck.excluded > 0 {
+        json.integer("excluded", recheck.excluded);
+    }
     json.finish()
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::actors::{ActorNames, ActorType};
+use super::columns::RowColumn;
 use super::events::NotableEvent;
 use super::show;
 use super::tally::CountedDecision;
@@ -10,44 +11,6 @@ use tollbook_audit::execution::Execution;
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
 use tollbook_audit::record::{HOOK_CAUSE, Micros, NOT_REPORTED_CAUSE};
-
-/// Columns of a table of rows, in order.
-pub(super) const COLUMNS: [&str; 34] = [
-    "entry",
-    "time",
-    "record",
-    "outcome_record",
-    "signed",
-    "gs",
-    "grant",
-    "label",
-    "owner",
-    "client",
-    "server",
-    "method",
-    "tool",
-    "argument_keys",
-    "argument_keys_more",
-    "verdict",
-    "rule",
-    "reason",
-    "message",
-    "policy",
-    "policy_revision",
-    "outcome",
-    "cause",
-    "duration_us",
-    "bytes",
-    "call",
-    "actor",
-    "detail",
-    "from",
-    "resumes",
-    "request",
-    "approver",
-    "actor_type",
-    "execution",
-];
 
 /// The actions with which an approver decides on a proposed change.
 const CHANGE_DECISIONS: [&str; 3] = ["change_approve", "change_first_approval", "change_refuse"];
@@ -250,51 +213,55 @@ impl<'a> EvidenceRow<'a> {
         ended.or_else(|| self.is_open().then_some(Execution::MayHaveRun))
     }
 
-    /// The cells that have a value, with their column names.
-    pub(super) fn cells(&self) -> Vec<(&'static str, Cell<'_>)> {
+    /// The cells that have a value, with their columns.
+    pub(super) fn cells(&self) -> Vec<(RowColumn, Cell<'_>)> {
         let entry = match &self.what {
             RowContent::Call(_) => "call",
             RowContent::Note { kind, .. } => kind.name(),
         };
-        let mut cells = vec![
-            ("entry", Cell::Text(entry.into())),
-            ("time", Cell::Text(super::time::shown(self.t).into())),
-            ("record", Cell::Number(self.index)),
-            ("signed", Cell::Flag(self.is_signed)),
-        ];
+        let mut cells = Vec::with_capacity(RowColumn::ALL.len());
+        cells.extend([
+            (RowColumn::Entry, Cell::Text(entry.into())),
+            (RowColumn::Time, Cell::Text(super::time::shown(self.t).into())),
+            (RowColumn::Record, Cell::Number(self.index)),
+            (RowColumn::Signed, Cell::Flag(self.is_signed)),
+        ]);
         cells.extend(present([
-            ("gs", self.gs.map(Cell::Number)),
-            ("grant", text(self.grant.as_ref())),
-            ("label", text(self.label.as_ref())),
-            ("call", text(self.call.as_ref())),
+            (RowColumn::Gs, self.gs.map(Cell::Number)),
+            (RowColumn::Grant, text(self.grant.as_ref())),
+            (RowColumn::Label, text(self.label.as_ref())),
+            (RowColumn::Call, text(self.call.as_ref())),
         ]));
         match &self.what {
             RowContent::Call(call) => cells.extend(call.cells()),
             RowContent::Note { actor, text: of, .. } => {
-                cells.extend(present([("actor", text(actor.as_ref()))]));
-                cells.push(("detail", Cell::Text(of.into())));
+                cells.extend(present([(RowColumn::Actor, text(actor.as_ref()))]));
+                cells.push((RowColumn::Detail, Cell::Text(of.into())));
             }
         }
         match &self.end {
             Some(end) => cells.extend([
-                ("outcome_record", Cell::Number(end.index)),
-                ("outcome", Cell::Text((&end.status).into())),
-                ("duration_us", Cell::Number(end.duration_us)),
-                ("bytes", Cell::Number(end.bytes)),
+                (RowColumn::OutcomeRecord, Cell::Number(end.index)),
+                (RowColumn::Outcome, Cell::Text((&end.status).into())),
+                (RowColumn::DurationUs, Cell::Number(end.duration_us)),
+                (RowColumn::Bytes, Cell::Number(end.bytes)),
             ]),
-            None if self.is_open() => cells.push(("outcome", Cell::Text("open".into()))),
+            None if self.is_open() => cells.push((RowColumn::Outcome, Cell::Text("open".into()))),
             None => {}
         }
         let cause = self.end.as_ref().and_then(|end| end.cause.as_ref());
-        cells.extend(cause.map(|cause| ("cause", Cell::Text(cause.into()))));
+        cells.extend(cause.map(|cause| (RowColumn::Cause, Cell::Text(cause.into()))));
         let approvers = self.approvers.iter().map(|name| Cow::Borrowed(name.as_str()));
         let approvers = (!self.approvers.is_empty()).then(|| Cell::Texts(approvers.collect()));
         let actor_type = self.actor_type.map(|it| Cell::Text(it.name().into()));
         cells.extend(present([
-            ("request", text(self.request.as_ref())),
-            ("approver", approvers),
-            ("actor_type", actor_type),
-            ("execution", self.execution().map(|execution| Cell::Text(execution.name().into()))),
+            (RowColumn::Request, text(self.request.as_ref())),
+            (RowColumn::Approver, approvers),
+            (RowColumn::ActorType, actor_type),
+            (
+                RowColumn::Execution,
+                self.execution().map(|execution| Cell::Text(execution.name().into())),
+            ),
         ]));
         cells
     }
@@ -361,27 +328,27 @@ impl<'a> IntentFields<'a> {
         }
     }
 
-    fn cells(&self) -> impl Iterator<Item = (&'static str, Cell<'_>)> {
+    fn cells(&self) -> impl Iterator<Item = (RowColumn, Cell<'_>)> {
         let more = self.argument_keys_more;
         let keys = &self.argument_keys;
         let policy = self.policy.as_ref();
         let cells = [
-            ("owner", text(self.owner.as_ref())),
-            ("client", text(Some(&self.client))),
-            ("server", text(Some(&self.server))),
-            ("method", text(Some(&self.method))),
-            ("tool", text(self.tool.as_ref())),
-            ("argument_keys", (!keys.is_empty()).then(|| Cell::Texts(keys.clone()))),
-            ("argument_keys_more", (more > 0).then_some(Cell::Number(more))),
-            ("verdict", Some(Cell::Text(self.verdict().into()))),
-            ("rule", text(self.rule.as_ref())),
-            ("reason", text(self.reason.as_ref())),
-            ("message", text(self.message.as_ref())),
-            ("policy", text(policy.map(|(name, _)| name))),
-            ("policy_revision", policy.map(|(_, revision)| Cell::Number(*revision))),
-            ("from", text(self.from.as_ref())),
-            ("resumes", text(self.resumes.as_ref())),
-            ("detail", self.remark().map(|text| Cell::Text(text.into()))),
+            (RowColumn::Owner, text(self.owner.as_ref())),
+            (RowColumn::Client, text(Some(&self.client))),
+            (RowColumn::Server, text(Some(&self.server))),
+            (RowColumn::Method, text(Some(&self.method))),
+            (RowColumn::Tool, text(self.tool.as_ref())),
+            (RowColumn::ArgumentKeys, (!keys.is_empty()).then(|| Cell::Texts(keys.clone()))),
+            (RowColumn::ArgumentKeysMore, (more > 0).then_some(Cell::Number(more))),
+            (RowColumn::Verdict, Some(Cell::Text(self.verdict().into()))),
+            (RowColumn::Rule, text(self.rule.as_ref())),
+            (RowColumn::Reason, text(self.reason.as_ref())),
+            (RowColumn::Message, text(self.message.as_ref())),
+            (RowColumn::Policy, text(policy.map(|(name, _)| name))),
+            (RowColumn::PolicyRevision, policy.map(|(_, revision)| Cell::Number(*revision))),
+            (RowColumn::From, text(self.from.as_ref())),
+            (RowColumn::Resumes, text(self.resumes.as_ref())),
+            (RowColumn::Detail, self.remark().map(|text| Cell::Text(text.into()))),
         ];
         present(cells)
     }
@@ -440,8 +407,8 @@ fn other_record<'a>(
 
 /// Drops the cells that have no value.
 fn present<'c, const N: usize>(
-    cells: [(&'static str, Option<Cell<'c>>); N],
-) -> impl Iterator<Item = (&'static str, Cell<'c>)> {
+    cells: [(RowColumn, Option<Cell<'c>>); N],
+) -> impl Iterator<Item = (RowColumn, Cell<'c>)> {
     let cells = cells.into_iter();
     cells.filter_map(|(name, cell)| Some((name, cell?)))
 }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::EvidenceQuery;
 use super::events::NotableEvent;
+use super::passes::each;
 use super::subject::EvidenceSubject;
-use super::{EvidenceQuery, each, parse};
-use tollbook_audit::dir::LogFolder;
+use tollbook_audit::dir::{LogFolder, LogRecord};
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{RecordKind, RecordText, RecordView};
 use tollbook_audit::record::Micros;
@@ -23,6 +24,8 @@ pub(super) struct EvidenceScope {
     account: Option<EvidenceSubject>,
     pub(super) note: Option<String>,
     pub(super) ambiguity: Option<AmbiguousUser>,
+    /// The grants are known up to this record. A running node may have written more since.
+    known_to: u64,
     from: Micros,
     pub(super) until: Micros,
 }
@@ -30,7 +33,7 @@ pub(super) struct EvidenceScope {
 impl EvidenceScope {
     /// Looks through the whole log for the wanted grants, since a name may be used again and most
     /// records have only the ID.
-    pub(super) fn find(dir: &LogFolder, wanted: &EvidenceQuery, end: u64) -> Self {
+    pub(super) fn find(dir: &LogFolder, wanted: &EvidenceQuery) -> Self {
         let mut scope = Self {
             grants: None,
             policies: BTreeSet::new(),
@@ -38,6 +41,7 @@ impl EvidenceScope {
             account: None,
             note: None,
             ambiguity: None,
+            known_to: u64::MAX,
             from: wanted.from.unwrap_or(Micros(0)),
             until: wanted.until.unwrap_or(Micros(u64::MAX)),
         };
@@ -50,12 +54,14 @@ impl EvidenceScope {
         // A grant has one name, but a log that is under investigation may give it several.
         let name = wanted.grant.as_deref().filter(|_| wanted.user.is_none());
         let mut named = BTreeSet::<String>::new();
-        let read = each(dir, 0..end, |index, record| {
-            directory.add(index, record);
-            if let Some((text, view)) = parse(record)
-                && let Some(grant) = view.grant.filter(|_| view.kind == RecordKind::Intent)
+        scope.known_to = 0;
+        let read = each(dir, 0..u64::MAX, |LogRecord { index, bytes, .. }| {
+            scope.known_to = index + 1;
+            directory.add(index, bytes);
+            if RecordKind::Intent.is_of(bytes)
+                && let fields = Fields::of(str::from_utf8(bytes).unwrap_or_default())
+                && let Some(grant) = fields.text("grant")
             {
-                let fields = Fields::of(text);
                 if let Some((label, name)) = fields.text("label").zip(name)
                     && tollbook_audit::is_of_grant(&label.decode(), name)
                 {
@@ -98,6 +104,9 @@ impl EvidenceScope {
     /// Whether a record belongs to the wanted grants, changes what they may do, or is an event
     /// that concerns all grants.
     pub(super) fn touches(&self, index: u64, view: &RecordView<'_>, record: &str) -> bool {
+        if index >= self.known_to {
+            return false;
+        }
         if NotableEvent::of(view, record).is_some_and(|event| event.kind.concerns_all()) {
             return true;
         }

@@ -2,11 +2,9 @@
 
 use std::io;
 
-use super::CHANGED;
-use tollbook_audit::dir::{self, LogFolder, PartialRecords, Records};
+use super::passes::{CHANGED, io_error};
+use tollbook_audit::dir::{LogFolder, PartialRecords, Records};
 use tollbook_audit::report::{CheckpointCoverage, Report};
-use tollbook_audit::tree::{Hash, Tree, leaf_hash};
-use tollbook_audit::verify::VerifyFailure;
 
 /// The records under the checkpoint that a verification accepted, each with its index, in order.
 ///
@@ -14,55 +12,60 @@ use tollbook_audit::verify::VerifyFailure;
 /// last item is an error, so trust a result only after the iterator has ended without one.
 #[derive(Debug)]
 pub struct SignedRecords {
-    /// `None` after the end.
-    source: Option<SignedSource>,
-    size: u64,
-    root: Hash,
+    source: SignedSource,
+    next: u64,
+    end: u64,
+    /// The hash at the end: that of the last frame, or for a partial export the tree's root.
+    expected: Option<[u8; 32]>,
+    has_ended: bool,
 }
 
 #[derive(Debug)]
 enum SignedSource {
-    Log(Records, Tree),
+    Log(Records),
     Partial(PartialRecords),
 }
 
 impl SignedRecords {
-    /// `report` is the result of [`dir::verify`] for `dir`: a log, an export or a partial export.
+    /// `report` is the verification of `dir`: a log, an export or a partial export.
     pub fn open(dir: impl Into<LogFolder>, report: &Report) -> io::Result<Self> {
         let dir = &dir.into();
         let CheckpointCoverage::To { size, root } = report.covered else {
             return Err(io::Error::other("no trusted checkpoint covers the records"));
         };
-        let source = if report.partial.is_some() {
-            SignedSource::Partial(PartialRecords::open(dir, size).map_err(io_error)?)
+        let (source, expected) = if report.partial.is_some() {
+            (SignedSource::Partial(PartialRecords::open(dir, size).map_err(io_error)?), Some(root))
         } else {
-            let first = report.first_record;
-            SignedSource::Log(Records::open(dir, first)?, dir::tree_before(dir, first)?)
+            (SignedSource::Log(Records::open(dir, report.first_record)?), report.signed_frame)
         };
-        let source = Some(source);
-        Ok(Self { source, size, root })
+        Ok(Self { source, next: report.first_record, end: size, expected, has_ended: false })
     }
 
-    fn read(&self, source: &mut SignedSource) -> io::Result<Option<(u64, Vec<u8>)>> {
-        let tree = match &*source {
-            SignedSource::Log(_, tree) => tree,
-            SignedSource::Partial(records) => records.tree(),
-        };
-        if tree.size() >= self.size {
-            let is_same = tree.root() == self.root;
-            return is_same.then_some(None).ok_or_else(changed);
+    /// As [`Iterator::next`], without a copy of the record.
+    pub fn next_borrowed(&mut self) -> io::Result<Option<(u64, &[u8])>> {
+        // An error is the last item too.
+        if std::mem::replace(&mut self.has_ended, true) {
+            return Ok(None);
         }
-        let record = match source {
-            SignedSource::Log(records, tree) => {
-                let record = records.next().transpose().map_err(io::Error::other)?;
-                record.inspect(|(_, record)| tree.push(leaf_hash(record)))
+        if self.next >= self.end {
+            let found = match &self.source {
+                SignedSource::Log(records) => records.chain(),
+                SignedSource::Partial(records) => Some(records.tree().root()),
+            };
+            return if found == self.expected { Ok(None) } else { Err(changed()) };
+        }
+        let record = match &mut self.source {
+            SignedSource::Log(records) => {
+                let record = records.next_borrowed().map_err(io::Error::other)?;
+                // The chain does not show that the first frames have disappeared.
+                record.filter(|record| record.index == self.next)
             }
-            SignedSource::Partial(records) => {
-                let record = records.read().map_err(io_error)?;
-                record.map(|(index, record)| (index, record.to_vec()))
-            }
+            SignedSource::Partial(records) => records.read().map_err(io_error)?,
         };
-        record.map(Some).ok_or_else(changed)
+        let record = record.ok_or_else(changed)?;
+        self.next = record.index + 1;
+        self.has_ended = false;
+        Ok(Some((record.index, record.bytes)))
     }
 }
 
@@ -70,20 +73,11 @@ impl Iterator for SignedRecords {
     type Item = io::Result<(u64, Vec<u8>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut source = self.source.take()?;
-        let item = self.read(&mut source).transpose();
-        if matches!(item, Some(Ok(_))) {
-            self.source = Some(source);
-        }
-        item
+        let record = self.next_borrowed().transpose()?;
+        Some(record.map(|(index, bytes)| (index, bytes.to_vec())))
     }
 }
 
 fn changed() -> io::Error {
     io::Error::other(CHANGED)
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-pub(super) fn io_error(stop: VerifyFailure) -> io::Error {
-    io::Error::other(stop.finding().to_string())
 }

@@ -237,9 +237,9 @@ impl SummaryPage {
             result: match evidence.report.verdict {
                 VerificationResult::Valid => "Verified",
                 VerificationResult::Exceptions => "Verified, with warnings",
-                VerificationResult::Diverged | VerificationResult::Tampered => {
-                    "Verification failed"
-                }
+                VerificationResult::Damaged
+                | VerificationResult::Diverged
+                | VerificationResult::Tampered => "Verification failed",
                 VerificationResult::Incomplete | VerificationResult::Unreadable => "Not verified",
             },
             cautions: cautions(evidence),
@@ -264,6 +264,9 @@ pub(super) fn cautions(evidence: &Evidence) -> Vec<String> {
     if let Some(violated @ 1..) = evidence.recheck.as_ref().map(|recheck| recheck.violated) {
         let calls = plural(violated, "allowed call");
         lines.push(format!("The recheck found {calls} that should not have passed."));
+    }
+    if let Some(unchecked @ 1..) = evidence.recheck.as_ref().map(|recheck| recheck.not_checkable) {
+        lines.push(format!("The recheck could not check {}.", plural(unchecked, "allowed call")));
     }
     lines
 }
@@ -434,7 +437,7 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
             "Whether records after the earlier checkpoint were rewritten. One key signs them all.",
         ),
         (
-            trust.is_some_and(|trust| trust.origin == TrustOrigin::BesideLog),
+            trust.is_some_and(|trust| trust.origin != TrustOrigin::Given),
             "Whether the signing keys are the operator's. The list of keys came with the records.",
         ),
         (

@@ -13,6 +13,7 @@ use super::row::OutcomeFields;
 use super::scope::EvidenceScope;
 use super::show::{count, plural};
 use super::summary::OversightTotals;
+use tollbook_audit::dir::LogRecord;
 use tollbook_audit::execution::Execution;
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordText, RecordView};
@@ -77,13 +78,21 @@ pub(super) struct OutcomeTotals {
     pub(super) executions: CallsByName,
 }
 
+/// The calls, counted in each way that a report shows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CallTables {
+    pub(super) servers: CallsByName,
+    /// By the grant's owner, or else its name.
+    pub(super) users: CallsByName,
+    pub(super) tools: CallsByName,
+    pub(super) rules: CallsByName,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct EvidenceTotals {
     /// By ID, as written in records.
     pub(super) grants: BTreeMap<String, GrantTotals>,
-    pub(super) servers: CallsByName,
-    pub(super) tools: CallsByName,
-    pub(super) rules: CallsByName,
+    pub(super) calls: CallTables,
     pub(super) ends: OutcomeTotals,
     pub(super) timeline: Timeline,
     pub(super) oversight: OversightTotals,
@@ -214,11 +223,14 @@ impl EvidenceTotals {
     pub(super) fn add(
         &mut self,
         scope: &EvidenceScope,
-        index: u64,
-        record: &str,
+        LogRecord { index, digest, .. }: LogRecord<'_>,
         view: &RecordView<'_>,
     ) {
+        let record = view.text;
         let answers = view.kind == RecordKind::Outcome && self.end(index, record, view);
+        if answers {
+            self.sum.update(digest);
+        }
         self.actors.add(view, record);
         if view.t < scope.until {
             self.oversight.two_person.add(view, record, scope.is_in_time(view.t));
@@ -243,7 +255,7 @@ impl EvidenceTotals {
         if answers {
             return;
         }
-        self.sum.update(record.as_bytes());
+        self.sum.update(digest);
         self.rows += 1;
         self.oversight.add(index, view, record, &self.actors);
         if view.kind == RecordKind::Intent {
@@ -261,9 +273,9 @@ impl EvidenceTotals {
 
     fn stop_waiting(&mut self, open: UnendedIntent) {
         if let Some(ended) = &open.not_reported {
-            self.ends.statuses.add(ended.status.clone(), CountedDecision::Allow);
+            self.ends.statuses.add(&ended.status, CountedDecision::Allow);
         }
-        self.ends.executions.add(Execution::MayHaveRun.name().into(), CountedDecision::Allow);
+        self.ends.executions.add(Execution::MayHaveRun.name(), CountedDecision::Allow);
         self.far.insert(open.index, open.not_reported);
     }
 
@@ -290,7 +302,6 @@ impl EvidenceTotals {
         let Some(ended) = OutcomeFields::of_call(index, record, view) else {
             return false;
         };
-        self.sum.update(record.as_bytes());
         if let Some(ledger) = view.grant.and_then(|grant| self.grants.get_mut(grant.raw())) {
             ledger.ended += u64::from(open.not_reported.is_none());
         }
@@ -299,8 +310,8 @@ impl EvidenceTotals {
             open.not_reported = Some(ended);
             return true;
         }
-        self.ends.statuses.add(ended.status.clone(), CountedDecision::Allow);
-        self.ends.executions.add(ended.execution.name().into(), CountedDecision::Allow);
+        self.ends.statuses.add(&ended.status, CountedDecision::Allow);
+        self.ends.executions.add(ended.execution.name(), CountedDecision::Allow);
         if self.bytes - open.bytes > WAITING_BYTES_MAX {
             self.far.insert(open.index, Some(ended));
         }
@@ -340,13 +351,21 @@ impl EvidenceTotals {
         }
         let what = text("tool").or_else(|| text("method")).unwrap_or_default();
         let server = text("server_name").unwrap_or_default();
-        self.tools.add(format!("{server}: {what}"), verdict);
-        self.servers.add(server.into_owned(), verdict);
+        self.calls.tools.add(&[&server, ": ", &what].concat(), verdict);
+        self.calls.servers.add(&server, verdict);
+        match text("owner").filter(|owner| !owner.is_empty()) {
+            Some(owner) => self.calls.users.add(&owner, verdict),
+            None => {
+                self.calls
+                    .users
+                    .add(&["grant ", &text("label").unwrap_or_default()].concat(), verdict);
+            }
+        }
         self.timeline.add(view.t, verdict);
         match verdict {
             CountedDecision::Ask => {}
             CountedDecision::Deny => {
-                self.rules.add(text("rule").unwrap_or_default().into_owned(), verdict);
+                self.calls.rules.add(&text("rule").unwrap_or_default(), verdict);
             }
             CountedDecision::Allow => {
                 let open = UnendedIntent { index, bytes: self.bytes, not_reported: None };
@@ -368,9 +387,11 @@ pub(super) struct CallsByName {
 }
 
 impl CallsByName {
-    fn add(&mut self, name: String, verdict: CountedDecision) {
-        if self.named.len() < NAMES_MAX || self.named.contains_key(&name) {
-            self.named.entry(name).or_default().add(verdict);
+    fn add(&mut self, name: &str, verdict: CountedDecision) {
+        if let Some(calls) = self.named.get_mut(name) {
+            calls.add(verdict);
+        } else if self.named.len() < NAMES_MAX {
+            self.named.entry(name.to_owned()).or_default().add(verdict);
         } else {
             self.others.add(verdict);
         }
@@ -477,9 +498,9 @@ mod tests {
     fn names_beyond_the_limit_are_counted_together() {
         let mut names = CallsByName::default();
         for name in 0..NAMES_MAX + 5 {
-            names.add(format!("{name}"), CountedDecision::Deny);
+            names.add(&name.to_string(), CountedDecision::Deny);
         }
-        names.add("7".into(), CountedDecision::Allow);
+        names.add("7", CountedDecision::Allow);
         let (top, others) = names.top(2);
         assert_eq!(top[0].0, "7");
         let all: u64 = top.iter().map(|(_, calls)| calls.total()).sum();

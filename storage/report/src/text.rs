@@ -7,13 +7,14 @@ use super::row::{EvidenceRow, IntentFields, RowContent};
 use super::show::{clean, count, plural};
 use super::summary::{SERVERS_MAX, SummaryPage, short_name};
 use super::tally::CallsByName;
-use super::{Evidence, order, time};
+use super::{Evidence, time};
+use tollbook_audit::execution::Execution;
 use tollbook_audit::read::{IntentDecision, RecordText};
 
 /// The most names that a list shows.
 const NAMED_MAX: usize = 20;
 
-pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn start(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
     let tally = &evidence.tally;
     summary(evidence, out)?;
@@ -24,8 +25,9 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
         let grant = RecordText(grant).decode();
         writeln!(out, "  {label} ({}): {}", clean(&grant), ledger.sentence())?;
     }
-    names(out, "calls by tool", &tally.tools)?;
-    names(out, "denied by rule", &tally.rules)?;
+    names(out, "calls by user", &tally.calls.users)?;
+    names(out, "calls by tool", &tally.calls.tools)?;
+    names(out, "denied by rule", &tally.calls.rules)?;
     names(out, "allowed by outcome", &tally.ends.statuses)?;
     names(out, "allowed by execution", &tally.ends.executions)?;
     for group in EventGroup::ALL {
@@ -37,15 +39,17 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
             writeln!(out, "  {}", clean(&line))?;
         }
     }
-    writeln!(out)?;
-    order::rows(evidence, &mut |line| row(out, line))?;
-    writeln!(out, "\nEnd: {}", plural(tally.rows, "line"))
+    writeln!(out)
+}
+
+pub(super) fn end(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "\nEnd: {}", plural(evidence.tally.rows, "line"))
 }
 
 /// The first page of the HTML report, as text. Scripts read the result from the first line.
 fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (summary, report) = (SummaryPage::of(evidence), &evidence.report);
-    writeln!(out, "{}\n\nAudit report", report.verdict.name())?;
+    writeln!(out, "{}\n\nAudit report", evidence.result_word())?;
     writeln!(out, "Covers: {}\nPeriod: {}", summary.covers, summary.period)?;
     writeln!(out, "Result: {}\n  {}", summary.result, evidence.verdict())?;
     if let Some(finding) = &report.finding {
@@ -68,7 +72,7 @@ fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
         calls.sentence(),
         count(evidence.tally.open())
     )?;
-    let (servers, others) = evidence.tally.servers.top(SERVERS_MAX);
+    let (servers, others) = evidence.tally.calls.servers.top(SERVERS_MAX);
     let others = (others.total() > 0).then_some(("all other servers", others));
     for (name, calls) in servers.into_iter().chain(others) {
         writeln!(out, "  {}: {}", short_name(name), calls.sentence())?;
@@ -99,67 +103,67 @@ fn names(out: &mut dyn Write, title: &str, names: &CallsByName) -> io::Result<()
 }
 
 /// Writes two lines: the event, then its details and identifiers.
-fn row(out: &mut dyn Write, row: &EvidenceRow<'_>) -> io::Result<()> {
+pub(super) fn row(out: &mut impl Write, row: &EvidenceRow<'_>) -> io::Result<()> {
     let label = row.label.as_deref().or(row.grant.as_deref());
     let label = clean(label.unwrap_or("-"));
     let unsigned = if row.is_signed { "" } else { "  NOT SIGNED" };
-    write!(out, "{}", time::shown(row.t))?;
-    let mut facts = Vec::new();
+    out.write_all(time::shown(row.t).as_bytes())?;
     match &row.what {
         RowContent::Note { kind, text, .. } => {
             let actor = row.actor();
             let actor = actor.as_deref().map_or(label, clean);
-            writeln!(out, "  {}  {actor}: {}{unsigned}", kind.name(), clean(text))?;
+            write!(out, "  {}  {actor}: {}{unsigned}\n    ", kind.name(), clean(text))?;
         }
         RowContent::Call(call) => {
-            let (server, tool) = (clean(&call.server), clean(call.target()));
+            let server = clean(&call.server);
+            let tool = clean(call.target());
             let arguments = call.arguments();
-            writeln!(
-                out,
-                "  {}  {label}: {server}: {tool}({}){unsigned}",
-                call.decision(),
-                clean(&arguments)
-            )?;
-            facts = facts_of(call);
-            facts.extend(row.approved_by());
+            let decision = call.decision();
+            let arguments = clean(&arguments);
+            write!(out, "  {decision}  {label}: {server}: {tool}({arguments}){unsigned}\n    ")?;
+            call_facts(out, call)?;
+            fact(out, "", row.approved_by().as_deref())?;
             match &row.end {
-                Some(end) => facts.push(end.sentence()),
-                None if call.verdict == IntentDecision::Allow => facts.push("no outcome".into()),
+                Some(end) => fact(out, "", Some(&end.sentence()))?,
+                None if call.verdict == IntentDecision::Allow => fact(out, "", Some("no outcome"))?,
                 None => {}
             }
         }
     }
-    facts.extend(row.execution().map(|execution| execution.words().into()));
-    facts.extend(row.call.as_ref().map(|call| std::format!("call {call}")));
-    if let Some(grant) = &row.grant {
-        facts.push(std::format!("grant {grant}"));
+    fact(out, "", row.execution().map(Execution::words))?;
+    fact(out, "call ", row.call.as_deref())?;
+    fact(out, "grant ", row.grant.as_deref())?;
+    if let Some(gs) = row.gs {
+        write!(out, "gs {gs}; ")?;
     }
-    facts.extend(row.gs.map(|gs| std::format!("gs {gs}")));
-    facts.push(match &row.end {
+    match &row.end {
         Some(end) if end.index != row.index => {
-            std::format!("records {} and {}", row.index, end.index)
+            writeln!(out, "records {} and {}", row.index, end.index)
         }
-        Some(_) | None => std::format!("record {}", row.index),
-    });
-    writeln!(out, "    {}", clean(&facts.join("; ")))
+        Some(_) | None => writeln!(out, "record {}", row.index),
+    }
 }
 
-fn facts_of(call: &IntentFields<'_>) -> Vec<String> {
-    let mut facts = Vec::new();
-    let mut put = |name: &str, text: Option<&str>| {
-        let text = text.filter(|text| !text.is_empty());
-        facts.extend(text.map(|text| std::format!("{name} {text}")));
-    };
-    put("by rule", call.rule.as_deref());
-    put("reason", call.reason.as_deref());
-    put("message", call.message.as_deref());
-    if let Some((name, revision)) = &call.policy {
-        put("policy", Some(&std::format!("{name} revision {revision}")));
+/// Writes one item of a row's second line, if it has a text.
+fn fact(out: &mut impl Write, label: &str, text: Option<&str>) -> io::Result<()> {
+    match text {
+        None | Some("") => Ok(()),
+        Some(text) => {
+            [label, &clean(text), "; "].into_iter().try_for_each(|it| out.write_all(it.as_bytes()))
+        }
     }
-    put("owner", call.owner.as_deref());
-    put("client", Some(&call.client));
-    put("from", call.from.as_deref());
-    put("resumes call", call.resumes.as_deref());
-    facts.extend(call.remark().map(Into::into));
-    facts
+}
+
+fn call_facts(out: &mut impl Write, call: &IntentFields<'_>) -> io::Result<()> {
+    fact(out, "by rule ", call.rule.as_deref())?;
+    fact(out, "reason ", call.reason.as_deref())?;
+    fact(out, "message ", call.message.as_deref())?;
+    if let Some((name, revision)) = &call.policy {
+        write!(out, "policy {} revision {revision}; ", clean(name))?;
+    }
+    fact(out, "owner ", call.owner.as_deref())?;
+    fact(out, "client ", Some(&call.client))?;
+    fact(out, "from ", call.from.as_deref())?;
+    fact(out, "resumes call ", call.resumes.as_deref())?;
+    fact(out, "", call.remark())
 }

@@ -20,6 +20,7 @@ mod pages;
 mod query;
 mod row;
 mod search;
+mod selection;
 mod summary;
 mod unknown;
 
@@ -32,3 +33,4 @@ pub use self::row::{
     PayloadSource, STORED, SearchEnd, UnknownValue, why_unavailable,
 };
 pub use self::search::{payloads, search};
+pub use self::selection::{RecordSelection, SelectionSink};

@@ -9,6 +9,7 @@ mod approvals;
 mod auditor_coverage;
 mod auditor_ledger;
 mod auditor_policy;
+mod call_survey;
 pub(crate) mod chain;
 mod check_decisions;
 mod checker;
@@ -25,6 +26,7 @@ mod report;
 mod sets;
 mod sources;
 mod stack;
+mod survey;
 
 use std::io;
 use std::path::Path;
@@ -35,25 +37,24 @@ use thiserror::Error;
 use tollbook_audit::commitment::{REPLY, commit};
 use tollbook_audit::dir::{self, LogFolder, VerifyOptions};
 use tollbook_audit::read::RecordKind;
-use tollbook_audit::report::{Report, Strictness};
+use tollbook_audit::report::Report;
 use tollbook_audit::unhex;
-use tollbook_report::{PaperFinding, RecheckSummary, SignedRecords, WorkingPaper};
+use tollbook_report::{PaperFinding, RecheckSummary, SignedRecords, WorkingPaper, verify_with};
 
 pub use self::auditor_policy::AuditorPolicy;
 pub use self::chain::LogToTest;
 use self::chain::{ChainedLog, test_logs};
 use self::checker::{CallChecker, PolicyTest};
 pub use self::population::Population;
-use self::quotas::ResumedCalls;
 use self::read_ahead::{Items, read_ahead};
 use self::records::CheckedOutcome;
 pub use self::report::{
     RecheckReport, RecheckResult, RecheckTotals, UncheckedCalls, UncheckedReason, Violation,
     ViolationKind,
 };
-use self::sets::SetSurvey;
+pub use self::survey::RecheckSurvey;
 use crate::calls::{PayloadLine, PayloadSource};
-use crate::history::{History, HistoryError};
+use crate::history::HistoryError;
 use crate::package::{Identities, PackageError, PayloadReader};
 
 /// Records between two reports of progress.
@@ -107,9 +108,7 @@ pub fn recheck(
     identities: Option<&Identities>,
     tell: &mut dyn FnMut(RecheckEvent<'_>),
 ) -> Result<RecheckReport, RecheckError> {
-    let verification = dir::verify(export, options);
-    let payloads = CallPayloads::of_export(export, &verification, identities)?;
-    check(&export.into(), verification, (payloads, options.threads()), tell)
+    verify_and_check(&export.into(), options, PayloadAccess::Export(identities), tell)
 }
 
 /// Like [`recheck`], for a backup whose payloads `source` decrypts.
@@ -119,8 +118,19 @@ pub fn recheck_backup(
     source: &mut (dyn PayloadSource + Send),
     tell: &mut dyn FnMut(RecheckEvent<'_>),
 ) -> Result<RecheckReport, RecheckError> {
-    let verification = dir::verify(backup, options);
-    check(&backup.into(), verification, (CallPayloads::Backup(source), options.threads()), tell)
+    verify_and_check(&backup.into(), options, PayloadAccess::Backup(source), tell)
+}
+
+fn verify_and_check(
+    folder: &LogFolder,
+    options: &VerifyOptions,
+    access: PayloadAccess<'_>,
+    tell: TellEvent<'_>,
+) -> Result<RecheckReport, RecheckError> {
+    let mut survey = RecheckSurvey::default();
+    let (verification, _) = verify_with(folder, options, &mut survey);
+    let payloads = CallPayloads::open(folder, &verification, access)?;
+    check(folder, verification, survey, payloads, options.threads(), tell)
 }
 
 /// How the payloads of a log can be read.
@@ -144,12 +154,13 @@ pub fn recheck_against<'a>(
     test_logs("test of a policy", logs, (population, tell), |draft, chain| {
         let mut test = PolicyTest::new(rules, draft);
         let mut violating = 0;
-        for ChainedLog { folder, verification, mut payloads, pass, sets } in chain {
+        for ChainedLog { folder, verification, mut payloads, pass } in chain {
+            let RecheckSurvey { history, resumed, sets, losses, .. } = pass;
             let partial = verification.partial.as_ref();
-            let mut checker = CallChecker::new(&pass.history, pass.resumed, sets, partial);
-            for record in SignedRecords::open(&folder, &verification)? {
-                let (index, record) = record?;
-                checker.record(index, &record, payloads.of(index, &record)?, Some(&mut test))?;
+            let mut checker = CallChecker::new(&history, resumed, sets, losses, partial);
+            let mut records = SignedRecords::open(&folder, &verification)?;
+            while let Some((index, record)) = records.next_borrowed()? {
+                checker.record(index, record, payloads.of(index, record)?, Some(&mut test))?;
                 test.draft().advance();
             }
             violating += checker.finish().violating;
@@ -164,21 +175,25 @@ pub fn recheck_against<'a>(
     })
 }
 
-/// Rechecks a log that has been verified, for its report. `None` if the verification failed.
+/// Rechecks a log for its report. `survey` has shared its verification. `None` if that failed.
 pub fn summary(
-    export: impl Into<LogFolder>,
+    export: &LogFolder,
     verification: &Report,
+    survey: RecheckSurvey,
     identities: Option<&Identities>,
+    threads: usize,
+    tell: TellEvent<'_>,
 ) -> Result<Option<RecheckSummary>, RecheckError> {
-    let export = &export.into();
     let payloads = CallPayloads::of_export(export, verification, identities)?;
-    let report = check(export, verification.clone(), (payloads, 1), &mut |_| {})?;
+    let report = check(export, verification.clone(), survey, payloads, threads, tell)?;
     Ok(report.totals.as_ref().map(|totals| RecheckSummary {
         confirmed: totals.confirmed,
         left_to_prompt: totals.left_to_prompt,
         violated: totals.violating,
         not_checkable: totals.unchecked,
+        excluded: totals.excluded,
         result: report.word().to_owned(),
+        verdict: report.assess(),
     }))
 }
 
@@ -226,7 +241,7 @@ impl<'s> CallPayloads<'s> {
         verification: &Report,
         identities: Option<&Identities>,
     ) -> Result<Self, PackageError> {
-        let identities = identities.filter(|_| verification.exit_code(Strictness::Lenient) == 0);
+        let identities = identities.filter(|_| verification.is_sound());
         let reader = identities.map(|identities| PayloadReader::open(export, identities));
         let reader = reader.transpose()?.flatten();
         Ok(reader.map_or(Self::Missing, |reader| Self::Export(Box::new(reader))))
@@ -251,19 +266,18 @@ impl<'s> CallPayloads<'s> {
 fn check(
     export: &LogFolder,
     verification: Report,
-    (mut payloads, threads): (CallPayloads<'_>, usize),
-    tell: &mut dyn FnMut(RecheckEvent<'_>),
+    survey: RecheckSurvey,
+    mut payloads: CallPayloads<'_>,
+    threads: usize,
+    tell: TellEvent<'_>,
 ) -> Result<RecheckReport, RecheckError> {
-    if verification.exit_code(Strictness::Lenient) != 0 {
-        let totals = None;
-        return Ok(RecheckReport { verification, totals });
+    if !verification.is_sound() {
+        return Ok(RecheckReport { verification, totals: None });
     }
-    let mut sets = SetSurvey::new(&verification);
-    let FirstPass { history, resumed, records, unsigned } = thread::scope(|scope| {
-        let records = signed_records((threads > 1).then_some(scope), export, &verification)?;
-        first_pass(records, &verification, &mut |index, record| sets.note(index, record))
-    })?;
-    let mut checker = CallChecker::new(&history, resumed, sets, verification.partial.as_ref());
+    let RecheckSurvey { history, resumed, sets, losses, records, unsigned, .. } =
+        survey.finish()?;
+    let partial = verification.partial.as_ref();
+    let mut checker = CallChecker::new(&history, resumed, sets, losses, partial);
     thread::scope(|scope| -> Result<(), RecheckError> {
         let signed = signed_records((threads > 2).then_some(scope), export, &verification)?;
         let with_payloads = signed.map(|record| -> Result<_, RecheckError> {
@@ -291,7 +305,7 @@ fn check(
     {
         totals.reasons.insert(UncheckedReason::OutsidePeriod, calls);
     }
-    totals.add_unsigned(unsigned);
+    totals.add_unsigned(unsigned, dir::is_data_directory(export));
     let totals = Some(totals);
     Ok(RecheckReport { verification, totals })
 }
@@ -309,42 +323,4 @@ fn signed_records<'s>(
 ) -> io::Result<Items<'s, ReadRecord>> {
     let records = SignedRecords::open(export, verification)?;
     Ok(read_ahead(scope, records, |item| item.as_ref().map_or(0, |(_, record)| record.len())))
-}
-
-pub(crate) struct FirstPass {
-    pub(crate) history: History,
-    resumed: ResumedCalls,
-    /// The number of signed records.
-    pub(crate) records: u64,
-    /// The number of intents that no checkpoint signs.
-    pub(crate) unsigned: u64,
-}
-
-type NoteRecord<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), HistoryError>;
-
-/// Collects the data from later records that a call's check needs: the baseline after a prune, and
-/// whether the call is resumed. `note` sees each record.
-fn first_pass(
-    signed: impl Iterator<Item = ReadRecord>,
-    verification: &Report,
-    note: NoteRecord<'_>,
-) -> Result<FirstPass, RecheckError> {
-    let mut history = match verification.partial {
-        Some(_) => History::of_partial_export(),
-        None => History::default(),
-    };
-    let (mut resumed, mut records, mut intents) = (ResumedCalls::default(), 0, 0);
-    for record in signed {
-        let (index, record) = record?;
-        history.add(index, &record)?;
-        note(index, &record)?;
-        records += 1;
-        if RecordKind::Intent.is_of(&record) {
-            intents += 1;
-            resumed.note(&record);
-        }
-    }
-    let of_intents = |(kind, count)| (kind == RecordKind::Intent).then_some(count);
-    let all = verification.kinds.iter().find_map(of_intents).unwrap_or_default();
-    Ok(FirstPass { history, resumed, records, unsigned: all.saturating_sub(intents) })
 }

@@ -40,15 +40,14 @@ pub fn reconcile<'a>(
             if needs_results && let CallPayloads::Export(reader) = &mut payloads {
                 reader.keep_results();
             }
-            for record in SignedRecords::open(&folder, &verification)? {
-                let (index, record) = record?;
-                if RecordKind::Intent.is_of(&record) {
-                    let intent = parse(index, &record)?;
-                    matcher.intent(index, &intent, || payloads.of(index, &record))?;
-                } else if RecordKind::Outcome.is_of(&record) {
-                    let outcome = parse(index, &record)?;
-                    let result =
-                        needs_results.then(|| payloads.result_of(index, &record, &outcome));
+            let mut records = SignedRecords::open(&folder, &verification)?;
+            while let Some((index, record)) = records.next_borrowed()? {
+                if RecordKind::Intent.is_of(record) {
+                    let intent = parse(index, record)?;
+                    matcher.intent(index, &intent, || payloads.of(index, record))?;
+                } else if RecordKind::Outcome.is_of(record) {
+                    let outcome = parse(index, record)?;
+                    let result = needs_results.then(|| payloads.result_of(index, record, &outcome));
                     matcher.outcome(&outcome, result.transpose()?.flatten().as_deref());
                 }
                 matcher.draft.advance();

@@ -54,7 +54,7 @@ pub fn print(history: &History, at: Micros, format: ListFormat) -> Result<Exit, 
         ));
     }
     let exit = if table.unknown.is_empty() { Exit::Done } else { Exit::Inconclusive };
-    out::verdict(exit, printed)
+    out::exit_with(exit, printed)
 }
 
 fn print_access(table: &AccessTable, format: ListFormat) -> Result<(), CommandFailure> {

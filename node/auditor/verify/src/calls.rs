@@ -11,8 +11,9 @@ use tollbook_audit::execution::Execution;
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, DECISIONS, OUTCOMES, SearchEnd};
 use tollbook_report::EvidenceQuery;
 
+pub(crate) use self::files::summarised;
 pub use self::files::{CallFiles, has_log, search_failure};
-pub use self::lines::{ProgressLine, incomplete_response, receive};
+pub use self::lines::{incomplete_response, receive, show_progress};
 use self::listing::CallListing;
 pub use self::listing::TimedCall;
 use crate::failure::{CommandFailure, Exit};

@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::dir::VerifyOptions;
 use tollbook_evidence::calls::PayloadSource;
-use tollbook_evidence::package::{Identities, read_identities};
+use tollbook_evidence::package::{Identities, PackageError, read_identities};
+use tollbook_evidence::recheck::RecheckError;
 use tollbook_evidence::recheck::{LogToTest, PayloadAccess};
 
 use crate::failure::{CommandFailure, Exit};
 use crate::folder::{LogChoiceArgs, OpenedLog, first_line};
+use crate::trust::TrustArgs;
 
 /// An audit log, and how to verify and decrypt it.
 #[derive(Args, Debug)]
@@ -23,10 +25,13 @@ pub struct EvidenceArgs {
     /// File with the age key that decrypts the export's payloads
     #[arg(short, long, value_name = "AGE_KEY_FILE")]
     identity: Option<PathBuf>,
-    /// Trust file with the accepted signing keys. Use your own copy: the default proves nothing to
-    /// an outsider. Repeat it for each log of a chain [default: EXPORT/trust.policy]
+    /// Your own copy of the trust file, which lists the accepted signing keys. Only a node's data
+    /// directory verifies without it. Repeat it for each log of a chain
     #[arg(long, value_name = "FILE")]
     trust: Vec<PathBuf>,
+    /// Accept the trust file that came with the records, although it does not prove who signed them
+    #[arg(long, conflicts_with = "trust")]
+    trust_included: bool,
     /// Signed checkpoint that you saved earlier; the audit log must extend it
     #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
@@ -88,12 +93,12 @@ impl EvidenceArgs {
                 let text = fs::read_to_string(file).unwrap_or_default();
                 id.as_ref().is_some_and(|id| text.contains(&format!("{id}+")))
             };
-            VerifyOptions {
+            let trust = TrustArgs {
                 trust: self.trust.iter().find(names_log).or_else(|| self.trust.first()).cloned(),
-                known: self.known.clone().filter(|_| of_known.is_none() || of_known == *id),
-                progress: dir::terminal_progress_bar(),
-                ..VerifyOptions::default()
-            }
+                trust_included: self.trust_included,
+            };
+            let known = self.known.clone().filter(|_| of_known.is_none() || of_known == *id);
+            VerifyOptions { known, ..trust.options() }
         };
         ids.iter().map(options).collect()
     }
@@ -113,4 +118,16 @@ pub(crate) fn logs_to_test<'a>(
         },
     };
     logs.iter_mut().zip(options).map(to_test).collect()
+}
+
+/// The exit code says whether the auditor's choice, damage or a missing input has stopped a check.
+pub(crate) fn failure_of(error: RecheckError) -> CommandFailure {
+    let exit = match error {
+        RecheckError::Server { .. } | RecheckError::NoChain { .. } => Exit::Usage,
+        RecheckError::Payloads(PackageError::Damaged | PackageError::Line { .. }) => Exit::Negative,
+        RecheckError::History(_) | RecheckError::Payloads(_) | RecheckError::Records(_) => {
+            Exit::Inconclusive
+        }
+    };
+    CommandFailure::of_log(exit, error)
 }

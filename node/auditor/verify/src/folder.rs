@@ -10,9 +10,9 @@ use tollbook_archive::{
     ArchiveError, ObjectFault, ObjectProblem, UnpackPurpose, is_archive, unpack_folder,
 };
 use tollbook_audit::check::Check;
-use tollbook_audit::dir::{VerifyOptions, log_dir};
+use tollbook_audit::dir::{self, VerifyOptions, log_dir};
 use tollbook_audit::layout::CHECKPOINT;
-use tollbook_audit::payload::verify_with_payloads;
+use tollbook_audit::payload::{add_payloads, require_uploaded_payloads, verify_with_payloads};
 use tollbook_audit::platform::set_mode;
 use tollbook_audit::report::{Report, VerificationResult, VerifyFailure};
 
@@ -58,6 +58,13 @@ impl LogChoiceArgs {
     pub fn verify(&self, dir: &Path, options: &VerifyOptions) -> Result<Report, CommandFailure> {
         self.check(dir)?;
         match self.unpack(dir, UnpackPurpose::Verify) {
+            // Unpacking has checked all payloads but those that may not have been uploaded yet.
+            Ok(log) if log.is_temporary() => {
+                let mut report = dir::verify(log.path(), options);
+                add_payloads(log.path(), &mut report);
+                require_uploaded_payloads(&mut report);
+                Ok(report)
+            }
             Ok(log) => Ok(verify_with_payloads(log.path(), options)),
             Err(ArchiveError::Object(problem)) => {
                 let stop = VerifyFailure::at_file(result_of(&problem), &problem.key, Check::Read);
@@ -93,6 +100,7 @@ impl LogChoiceArgs {
             "unpacking the archive into the temporary folder `{}`; set TMPDIR to use another disk",
             folder.path().display()
         ));
+        crate::progress::step("unpacking");
         let mut problems =
             unpack_folder(dir, self.log_id.as_deref(), (folder.path(), purpose))?.problems;
         problems.sort_by_key(|problem| result_of(problem) != VerificationResult::Tampered);

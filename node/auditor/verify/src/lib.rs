@@ -10,5 +10,6 @@ mod paper;
 pub mod recheck;
 pub mod reconcile;
 pub mod report;
+pub mod trust;
 
-pub use tollbook_terminal::{failure, out};
+pub use tollbook_terminal::{failure, out, progress};

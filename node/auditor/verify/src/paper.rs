@@ -2,7 +2,7 @@
 //! the working paper in each format.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::Read as _;
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
@@ -13,9 +13,10 @@ use tollbook_audit::hex;
 use tollbook_evidence::recheck::{LogToTest, Population, RecheckError, RecheckEvent, TellEvent};
 use tollbook_report::{EvidenceQuery, FindingKind, Format, ItemClass, PaperFinding, WorkingPaper};
 
-use crate::evidence::{EvidenceArgs, EvidenceLog, logs_to_test};
+use crate::evidence::{EvidenceArgs, EvidenceLog, failure_of, logs_to_test};
 use crate::failure::{CommandFailure, Exit};
 use crate::out::{self, Output};
+use crate::progress;
 
 const FILE_BYTES_MAX: u64 = 1 << 30;
 const BAR_CHARS: u64 = 30;
@@ -130,23 +131,18 @@ impl PaperArgs {
         let (mut printed, mut is_first) = (Ok(()), true);
         let to_test = logs_to_test(logs, options.clone(), identities.as_ref());
         let tested = test(to_test, &population, &mut |event| match event {
-            RecheckEvent::Progress(percent) => progress(&format!("checking calls: {percent}%")),
+            RecheckEvent::Progress(percent) => progress::part("checking calls", percent, 100),
             RecheckEvent::Finding(finding) if printed.is_ok() => {
                 printed = print_finding(finding, format, std::mem::take(&mut is_first));
             }
             RecheckEvent::Finding(_) | RecheckEvent::Violation(_) => {}
         });
-        progress("");
-        let mut paper = tested.map_err(|error| {
-            let is_usage =
-                matches!(error, RecheckError::Server { .. } | RecheckError::NoChain { .. });
-            CommandFailure::of_log(if is_usage { Exit::Usage } else { Exit::Inconclusive }, error)
-        })?;
+        let mut paper = tested.map_err(failure_of)?;
         let command =
             Vec::from_iter(std::env::args_os().skip(1).map(|it| quoted(&it.to_string_lossy())));
         paper.basis.splice(0..0, [("arguments", command.join(" "))].into_iter().chain(files.0));
         paper.basis.push(("version", env!("CARGO_PKG_VERSION").to_owned()));
-        let exit = Exit::of_result(paper.result().1);
+        let verdict = paper.assess();
         let printed = printed.and_then(|()| match format {
             PaperFormat::Table => out::text(&table(&paper)),
             PaperFormat::Csv => print_csv_end(&paper, is_first),
@@ -163,10 +159,10 @@ impl PaperArgs {
                 let mut report =
                     tollbook_report::report(log.folder.path(), &self.period()?, options);
                 report.paper = Some(paper);
-                report.write(Format::Html, &mut io::stdout().lock()).map_err(CommandFailure::Stdout)
+                crate::report::print(&report, Format::Html)
             }
         });
-        out::verdict(exit, printed)
+        out::verdict(&verdict, printed)
     }
 }
 
@@ -217,7 +213,7 @@ fn print_csv_end(paper: &WorkingPaper, needs_header: bool) -> Result<(), Command
         out::csv_line(&[kind, "", "", "", "", "", "", "", key, text, amount, currency])
     };
     let line = |kind, key, text: &str| with_money(kind, key, text, "", "");
-    line("result", paper.title, paper.result().0)?;
+    line("result", paper.title, paper.result())?;
     for (kind, total) in &paper.totals {
         line("total", kind.name, &total.to_string())?;
     }
@@ -240,7 +236,7 @@ fn summary(paper: &WorkingPaper) -> Value {
     });
     json!({
         "test": paper.title,
-        "result": paper.result().0,
+        "result": paper.result(),
         "totals": Map::from_iter(totals),
         "amounts": Value::from_iter(amounts),
         "accounting": Map::from_iter(accountings),
@@ -263,7 +259,7 @@ fn table(paper: &WorkingPaper) -> String {
         Vec::from([kind.label.to_owned(), total.to_string(), bar])
     });
     let facts = paper.facts().map(|(label, text)| Vec::from([label.to_owned(), text]));
-    let result = format!("{}: {}\n", paper.title, paper.result().0);
+    let result = format!("{}: {}\n", paper.title, paper.result());
     let mut parts = Vec::from([result.clone()]);
     parts.extend((!heads.is_empty()).then(|| out::table_text(&heads, rows)));
     parts.extend(paper.more().map(|more| more + "\n"));
@@ -281,11 +277,4 @@ fn table(paper: &WorkingPaper) -> String {
     // A long paper's first line has scrolled away.
     parts.push(result);
     parts.join("\n")
-}
-
-/// Replaces the terminal's last line, and leaves the cursor at its start.
-pub(crate) fn progress(text: &str) {
-    if io::stderr().is_terminal() {
-        drop(write!(io::stderr(), "\r{text:<24}\r"));
-    }
 }

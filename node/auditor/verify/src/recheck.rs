@@ -7,10 +7,11 @@ use clap::{ArgGroup, Args};
 use tollbook_evidence::auditor_files::decode_whole;
 use tollbook_evidence::recheck::{self, AuditorPolicy, RecheckEvent, Violation};
 
-use crate::evidence::{EvidenceArgs, EvidenceLog};
+use crate::evidence::{EvidenceArgs, EvidenceLog, failure_of};
 use crate::failure::{CommandFailure, Exit};
 use crate::out::{self, Output};
-use crate::paper::{AuditorFiles, PaperArgs, PaperRun, progress};
+use crate::paper::{AuditorFiles, PaperArgs, PaperRun};
+use crate::progress;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("chosen").multiple(true).requires("against")
@@ -68,9 +69,8 @@ pub fn run(
     // Violations are printed as they are found, since there can be more than fit in memory.
     let (mut printed, mut count) = (Ok(()), 0_u64);
     let mut tell = |event: RecheckEvent<'_>| match event {
-        RecheckEvent::Progress(percent) => progress(&format!("checking calls: {percent}%")),
+        RecheckEvent::Progress(percent) => progress::part("checking calls", percent, 100),
         RecheckEvent::Violation(violation) if printed.is_ok() => {
-            progress("");
             printed = print(violation, output, count == 0);
             count += 1;
         }
@@ -80,8 +80,7 @@ pub fn run(
         Some(source) => recheck::recheck_backup(folder.path(), &options, &mut **source, &mut tell),
         None => recheck::recheck(folder.path(), &options, identities.as_ref(), &mut tell),
     };
-    progress("");
-    let report = checked.map_err(|error| CommandFailure::of_log(Exit::Inconclusive, error))?;
+    let report = checked.map_err(failure_of)?;
     let printed = printed.and_then(|()| match output {
         Output::Table => out::text(&report.to_string()),
         Output::Jsonl => out::json(&report.to_json()),
@@ -91,14 +90,19 @@ pub fn run(
             out::text(&format!("{start}],{}", summary.strip_prefix('{').unwrap_or(&summary)))
         }
     });
-    out::verdict(Exit::of_result(report.exit_code()), printed)
+    out::verdict(&report.assess(), printed)
 }
 
 const JSON_START: &str = "{\"violations\":[";
 
 fn print(violation: &Violation, output: Output, is_first: bool) -> Result<(), CommandFailure> {
     match output {
-        Output::Table => out::line(&violation.to_string()),
+        Output::Table => {
+            if is_first {
+                out::line("violated: these calls should not have passed")?;
+            }
+            out::line(&violation.to_string())
+        }
         Output::Jsonl => out::json(violation),
         Output::Json => {
             out::text(if is_first { JSON_START } else { "," })?;

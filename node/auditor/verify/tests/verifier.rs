@@ -114,13 +114,14 @@ fn an_archive_reads_like_its_log() {
         assert_eq!((code, out), (expected_code, expected), "{command}: {note}");
         assert!(note.contains("unpacking the archive"), "{note}");
     }
-    assert_eq!(desk.run("export archive evidence").0, 0);
+    // The recheck rejects the golden log's made-up calls, and the export is written all the same.
+    assert_eq!(desk.run("export archive evidence").0, 3);
     assert_eq!(desk.run("evidence --trust log/trust.policy").0, 0);
 
     desk.archive("hooks", "second");
     let (code, _, error) = desk.run("archive");
     assert!(code == 2 && error.contains("`--log-id`: first, second"), "{error}");
-    assert_eq!(desk.run("archive --log-id first").0, 0);
+    assert_eq!(desk.run("archive --log-id first --trust log/trust.policy").0, 0);
     assert_eq!(desk.run("archive --log-id third").0, 4);
 }
 

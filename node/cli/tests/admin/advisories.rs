@@ -129,9 +129,11 @@ fn advisories_decide_the_exit_code_and_the_suggested_lock_works() {
     write(&mirror.join("1.json"), &advisory("TEST-1", "npm", "@acme/files", "1.2.0"));
     assert_has(&fixture.run(&check, 4), "not checked: git: the mirror lacks PyPI\n");
     write(&mirror.join("2.json"), &advisory("TEST-2", "PyPI", "Acme.Git", "2.0rc1"));
+    assert_has(&fixture.run(&check, 4), "pass `--skip ");
     assert_eq!(
-        fixture.run(&check, 0),
-        "not checked: broken: it has not started yet\n\
+        fixture.run(&format!("{check} --skip broken --skip local"), 0),
+        "passed\n\
+         not checked: broken: it has not started yet\n\
          not checked: crm: it is a remote server\n\
          not checked: local: it is not an npm or PyPI package\n\
          matches: 0; servers checked: 2; advisories read: 2; newest advisory: \
@@ -151,7 +153,7 @@ fn advisories_decide_the_exit_code_and_the_suggested_lock_works() {
          contain   tollbook lock add --server git --reason 'advisory TEST-3'\n",
     );
     let report = fixture.run(&format!("{check} --output json"), 3);
-    let report: Value = serde_json::from_str(&report).unwrap();
+    let report: Value = report.lines().next().unwrap().parse().unwrap();
     assert_eq!(
         (&report["checked"], &report["problem_count"]),
         (&json!(["files", "git"]), &json!(1))

@@ -1,5 +1,6 @@
 //! Continuous archiving to a folder. `tests/custody` has the tests with a real bucket.
 
+mod checks;
 mod damage;
 mod evidence;
 mod legacy;
@@ -56,7 +57,12 @@ impl Archiving {
     /// Runs a command on the archive, and returns its exit code and all of its output.
     fn run(&self, line: &str) -> (i32, String) {
         let line = line.replace("ARCHIVE", &self.folder.path().display().to_string());
-        let output = run(&Vec::from_iter(line.split_whitespace()));
+        let mut words = Vec::from_iter(line.split_whitespace());
+        let is_check = ["verify", "drill", "recheck", "export"].contains(&words[1]);
+        if is_check && !words.contains(&"--trust") {
+            words.push("--trust-included");
+        }
+        let output = run(&words);
         (code(&output), stdout(&output) + &stderr(&output))
     }
 
@@ -72,7 +78,8 @@ impl Archiving {
         let size = self.wait_for_records(node);
         let from = self.folder.path().display().to_string();
         eventually(|| {
-            let output = run(&["archive", "verify", "--url", &from, "--output", "json"]);
+            let output =
+                run(&["archive", "verify", "--url", &from, "--trust-included", "--output=json"]);
             let shown: Value = serde_json::from_slice(&output.stdout).ok()?;
             let log = &shown["audit_log"];
             let is_whole = log["checkpoint_size"].as_u64()? >= size

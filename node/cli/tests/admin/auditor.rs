@@ -80,10 +80,13 @@ fn an_export_over_the_api_is_recorded_and_rechecked_by_the_verifier() {
     let calls = audit.both("calls all --decision deny --format csv", 0);
     assert_eq!(calls.lines().count(), 3, "{calls}");
     assert_has(&audit.both("access all", 0), "ben-bot");
-    assert_has(&audit.both("recheck all --identity key", 0), "2 confirmed");
-    assert_has(&audit.both("recheck all", 4), "2 not checked");
-    for (flag, result, confirmed) in [("--identity key", "enforced", 2), ("", "incomplete", 0)] {
-        let report = audit.both(&format!("report all --format json {flag}"), 0);
+    assert_has(&audit.both("recheck all --identity key --trust n0/trust.policy", 0), "2 confirmed");
+    assert_has(&audit.both("recheck all --trust n0/trust.policy", 4), "2 not checked");
+    for (flag, result, confirmed, exit) in
+        [("--identity key", "enforced", 2, 0), ("", "incomplete", 0, 4)]
+    {
+        let report =
+            audit.both(&format!("report all --trust n0/trust.policy --format json {flag}"), exit);
         let expected = json!({
             "result": result, "confirmed": confirmed, "violated": 0, "not_checkable": 2 - confirmed
         });
@@ -105,7 +108,7 @@ fn a_partial_export_over_the_api_proves_its_end_and_names_no_other_user() {
     assert!(printed.starts_with("valid\n") && printed.contains("complete until"), "{printed}");
     let records = audit.fixture.home.path().join("ann/partial/records.jsonl");
     assert!(!fs::read_to_string(records).unwrap().contains("ben-bot"));
-    assert_has(&audit.both("recheck ann --identity key", 0), "1 confirmed");
+    assert_has(&audit.both("recheck ann --identity key --trust n0/trust.policy", 0), "1 confirmed");
     audit.export("nobody --user nobody", 6);
     let monitor = audit.fixture.user("max", "monitor").1;
     let addr = audit.fixture.nodes[0].address("admin");
@@ -120,9 +123,9 @@ fn a_backup_is_rechecked_with_its_key() {
     let audit = Audit::new();
     let backup = audit.fixture.home.path().join("backup");
     audit.fixture.run(&format!("backup create {}", backup.display()), 0);
-    assert_has(&audit.both("recheck backup", 4), "2 not checked");
+    assert_has(&audit.both("recheck backup --trust n0/trust.policy", 4), "2 not checked");
     let key = audit.fixture.nodes[0].dir.join("keys/seal.key");
-    let line = format!("recheck backup --seal-key {}", key.display());
+    let line = format!("recheck backup --trust n0/trust.policy --seal-key {}", key.display());
     assert_has(&audit.audit(&line, 0), "2 confirmed");
     audit.audit(&format!("{line} --identity key"), 2);
 }

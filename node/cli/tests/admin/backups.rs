@@ -37,6 +37,9 @@ pub(crate) fn back_up(node: &Node) -> PathBuf {
 pub(crate) fn on_backup(verb: &str, backup: &Path, rest: &[&str]) -> Output {
     let mut command = tollbook();
     command.args(["backup", verb]).arg(backup).args(rest);
+    if verb == "verify" && !rest.contains(&"--trust") {
+        command.arg("--trust-included");
+    }
     command.output().unwrap()
 }
 
@@ -141,7 +144,7 @@ fn a_backup_whose_state_contradicts_the_audit_log_is_rejected() {
     let mut damaged = good.clone();
     damaged[good.len() / 2] ^= 1;
     fs::write(&file, damaged).unwrap();
-    assert_refused(&on_backup("verify", &backup, &[]), 4, "TB-BACKUP");
+    assert_refused(&on_backup("verify", &backup, &[]), 3, "TB-BACKUP-TAMPERED");
     fs::write(&file, &good).unwrap();
     assert!(on_backup("verify", &backup, &[]).status.success());
     let segment = backup.join("log/seg/00000000000000000000.tbs");
@@ -212,7 +215,7 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     let space = tempfile::TempDir::new().unwrap();
     let verified = on_backup("verify", &made, &[]);
     let said = text(&verified.stdout);
-    assert!(verified.status.success(), "{verified:?}");
+    assert_eq!(verified.status.code(), Some(4), "{verified:?}");
     assert!(said.contains("partly checked") && said.contains("roles, credentials"), "{said}");
     let flags = ["--grants", "keep", "--accept-loss", "--output", "json"];
     let done = restore(&made, &space.path().join("new"), &flags);

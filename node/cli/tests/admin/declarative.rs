@@ -61,7 +61,7 @@ fn an_export_applied_to_an_empty_cluster_exports_the_same_and_a_second_apply_doe
         assert_eq!(target.records("admin"), records);
         target.nodes[0].write_all();
         let backup = target.nodes[0].dir.with_extension("backup");
-        target.run(&format!("backup verify {}", backup.display()), 0);
+        target.run(&format!("backup verify {} --trust-included", backup.display()), 0);
     }
 }
 

@@ -117,7 +117,7 @@ fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
     assert_has(&compare(&[copy.clone(), copy.clone()], "--from 0", 0), "duplicate events");
     let wrapped = lines.iter().rev().map(|line| json!({"result": {"_raw": line}}).to_string());
     compare(&wrapped.collect::<Vec<_>>(), "--from 0 --to 5", 0);
-    assert_has(&compare(&lines[2..4], "", 0), "records 2 to 3");
+    assert_has(&compare(&lines[2..4], "", 4), "records 2 to 3");
     assert_has(&compare(&lines[2..4], "--from 0 --to 4", 3), "3 (0-1, 4)");
     assert_has(
         &compare(&[lines[0].replace(r#""index":0"#, r#""index":9999"#), copy], "--from 9000", 4),
@@ -126,7 +126,8 @@ fn compare_names_the_records_that_a_copy_lacks_or_has_changed() {
     assert_has(&compare(&["{}".to_owned()], "", 4), "--format raw");
     lines.push(lines[5].replace(r#"\"t\":1"#, r#"\"t\":2"#));
     lines.drain(2..4);
-    let report: Value = serde_json::from_str(&compare(&lines, "--output json", 3)).unwrap();
+    let report: Value =
+        compare(&lines, "--output json", 3).lines().next().unwrap().parse().unwrap();
     assert_eq!(
         [&report["missing"]["ranges"], &report["changed"]["ranges"]],
         [&json!([[2, 3]]), &json!([[5, 5]])]

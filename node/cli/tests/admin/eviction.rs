@@ -235,7 +235,8 @@ fn an_eviction_does_not_excuse_objects_that_the_archive_lacks() {
     cluster.add_node();
     cluster.wait_until_evicted();
     let (folder, dir) = (cluster.archive.path(), &cluster.fixture.nodes[0].dir);
-    let verify = || tollbook_kit::run(&["archive", "verify", "--url", folder.to_str().unwrap()]);
+    let url = folder.to_str().unwrap();
+    let verify = || tollbook_kit::run(&["archive", "verify", "--url", url, "--trust-included"]);
     let before = segments(dir).unwrap()[0];
     let edge = tollbook_state::codec::encode(&tollbook_audit::dir::edge(dir, before).unwrap());
     let archive = Archive::find(Arc::new(FolderStore::new(folder)), None).unwrap();

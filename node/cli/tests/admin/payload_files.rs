@@ -76,15 +76,16 @@ fn flip_last_byte(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// Runs a command that must succeed. Returns its counts of intact, expired and damaged payloads.
+/// Runs a check, which must fail only for damage. Counts intact, expired and damaged payloads.
 #[track_caller]
 fn counts(command: &[&str], dir: &Path) -> [u64; 3] {
     let mut verify = tollbook();
-    let output = verify.args(command).arg(dir).arg("--output=json").output();
+    let output = verify.args(command).arg(dir).args(["--trust-included", "--output=json"]).output();
     let output = output.unwrap();
-    assert!(output.status.success(), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-    ["intact", "expired", "damaged"].map(|name| report["payloads"][name].as_u64().unwrap())
+    let count = |name: &str| report["payloads"][name].as_u64().unwrap();
+    assert_eq!(output.status.code(), Some(if count("damaged") > 0 { 3 } else { 0 }), "{output:?}");
+    ["intact", "expired", "damaged"].map(count)
 }
 
 /// Waits for a background task of the node.
@@ -128,7 +129,7 @@ fn damage_is_named_does_not_reach_an_earlier_backup_and_is_repaired_from_it() {
     flip_last_byte(&file(&backup));
     let verified = on_backup("verify", &backup, &[]);
     let said = text(&verified.stdout);
-    assert!(verified.status.success(), "{verified:?}");
+    assert_eq!(verified.status.code(), Some(3), "{verified:?}");
     assert!(said.contains(".tbp: record ") && said.contains("was changed or swapped"));
     fs::remove_file(backup.join("log/payloads/copied")).unwrap();
     gateway.back_up();

@@ -52,8 +52,8 @@ pub(crate) fn recheck(node: &Node, folder: &Path) -> String {
     let folder = folder.to_str().unwrap();
     node.json(&["backup", "create", folder]);
     let key = node.dir.join("keys/seal.key");
-    let checked =
-        tollbook().args(["audit", "recheck", folder, "--seal-key"]).arg(key).output().unwrap();
+    let recheck = ["audit", "recheck", folder, "--trust-included", "--seal-key"];
+    let checked = tollbook().args(recheck).arg(key).output().unwrap();
     let said = text(&checked.stdout) + &text(&checked.stderr);
     assert!(checked.status.success(), "{said}");
     said

@@ -27,7 +27,8 @@ fn prune<'a>(more: &[&'a str]) -> Vec<&'a str> {
 
 #[track_caller]
 fn verifies_as_pruned(dir: &Path) {
-    let verified = tollbook().args(["audit", "verify"]).arg(dir).output().unwrap();
+    let verified =
+        tollbook().args(["audit", "verify", "--trust-included"]).arg(dir).output().unwrap();
     let said = text(&verified.stdout);
     assert!(verified.status.success(), "{said}");
     assert!(said.contains("records are gone"), "{said}");

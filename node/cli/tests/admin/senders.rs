@@ -155,7 +155,7 @@ fn check_receipt(
     fixture.run(
         &format!(
             "audit check-receipt {receipt} {home}/{export} --request {request} \
-            --response {response}"
+            --response {response} --trust-included"
         ),
         code,
     )

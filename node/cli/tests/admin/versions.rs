@@ -260,8 +260,14 @@ fn connections_are_summarised_and_the_suggested_command_works() {
     command.args(["audit", "export", "--user", "ann"]).args(dirs.split(' '));
     let output = output_of(&mut command);
     assert!(output.status.success(), "{output:?}");
-    let verified =
-        tollbook_kit::run(&["--output", "json", "audit", "verify", export.to_str().unwrap()]);
+    let verified = tollbook_kit::run(&[
+        "--output",
+        "json",
+        "audit",
+        "verify",
+        export.to_str().unwrap(),
+        "--trust-included",
+    ]);
     assert!(verified.status.success(), "{verified:?}");
     let report: Value = serde_json::from_slice(&verified.stdout).unwrap();
     assert!(report["kinds"]["connection"].as_u64().unwrap() > 0, "{report}");

@@ -50,6 +50,8 @@ pub struct AdminClient {
     accepts_unlisted: bool,
     answer_bytes: usize,
     answer_within: Duration,
+    /// Gets the record index that a long request has reached.
+    progress: fn(u64),
     runtime: Runtime,
 }
 
@@ -122,6 +124,11 @@ pub enum ClientError {
         "the request to {url} timed out, but may still take effect; check the node's process log"
     )]
     Timeout { url: Url },
+    #[error(
+        "the node at {url} has sent nothing for a minute, so the response is incomplete; check the \
+         node and the network, then try again"
+    )]
+    Silent { url: Url },
 }
 
 impl AdminClient {
@@ -136,6 +143,7 @@ impl AdminClient {
             accepts_unlisted: false,
             answer_bytes: ANSWER_BYTES_MAX,
             answer_within: ANSWER_WITHIN,
+            progress: |_| (),
             runtime: runtime.map_err(ClientError::Runtime)?,
         })
     }
@@ -159,6 +167,12 @@ impl AdminClient {
     #[must_use]
     pub fn with_unlisted(self, accepts_unlisted: bool) -> Self {
         Self { accepts_unlisted, ..self }
+    }
+
+    /// Tells `progress` which record a long request has reached.
+    #[must_use]
+    pub fn with_progress(self, progress: fn(u64)) -> Self {
+        Self { progress, ..self }
     }
 
     /// Acts for this team, unless a team is already set.
@@ -279,35 +293,6 @@ impl AdminClient {
         self.ask(Method::DELETE, &self.url(path), None, Bytes::new())
     }
 
-    /// Streams the response body to `piece`, until the body ends or `piece` fails.
-    pub fn bytes<E: From<ClientError>>(
-        &self,
-        path: &[&str],
-        piece: impl FnMut(&[u8]) -> Result<(), E>,
-    ) -> Result<(), E> {
-        self.pieces(&self.url(path), (Method::GET, Bytes::new()), piece)
-    }
-
-    fn pieces<E: From<ClientError>>(
-        &self,
-        url: &Url,
-        (method, body): (Method, Bytes),
-        mut piece: impl FnMut(&[u8]) -> Result<(), E>,
-    ) -> Result<(), E> {
-        self.runtime.block_on(async {
-            let head = self.answer(method, url, None, body);
-            let mut response = within(ANSWER_WITHIN, url, head).await?;
-            while let Some(frame) = response.body_mut().frame().await {
-                let frame =
-                    frame.map_err(|source| ClientError::Broken { url: url.clone(), source })?;
-                if let Ok(data) = frame.into_data() {
-                    piece(&data)?;
-                }
-            }
-            Ok(())
-        })
-    }
-
     fn url(&self, path: &[&str]) -> Url {
         let mut url = self.base.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
@@ -353,6 +338,7 @@ impl AdminClient {
         let mut request = Request::builder()
             .method(method)
             .header(ACCEPT, "application/json, application/x-ndjson")
+            .header(tollbook_api::PROGRESS_HEADER, "true")
             .header(CONTENT_TYPE, "application/json");
         if let Some(token) = &self.token {
             let bearer = HeaderValue::try_from(format!("Bearer {}", token.expose()));
@@ -410,7 +396,7 @@ impl ClientError {
             Self::PlainHttp { .. } => "TB-CLIENT-PLAIN-HTTP",
             Self::Problem(problem) => &problem.code,
             Self::Runtime(_) => "TB-CLIENT-RUNTIME",
-            Self::Timeout { .. } => "TB-CLIENT-TIMEOUT",
+            Self::Timeout { .. } | Self::Silent { .. } => "TB-CLIENT-TIMEOUT",
             Self::Tls { .. } | Self::TlsFile(_) => "TB-CLIENT-TLS",
         }
     }

@@ -63,6 +63,7 @@ pub fn of_client(error: &ClientError) -> Exit {
         ClientError::Connect { .. }
         | ClientError::NotJoined { .. }
         | ClientError::NotRunning { .. }
+        | ClientError::Silent { .. }
         | ClientError::Timeout { .. }
         | ClientError::Tls { .. } => Exit::Failed,
         ClientError::Pending(_) => Exit::Temporary,

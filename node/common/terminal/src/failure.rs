@@ -7,6 +7,8 @@ use std::process::ExitCode;
 
 use thiserror::Error;
 
+use tollbook_audit::verdict::{Conclusion, Verdict};
+
 /// The process exit status. See [`Exit::code`] for the numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
@@ -29,15 +31,6 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// The status for the exit code of a verification or a recheck.
-    pub const fn of_result(code: u8) -> Self {
-        match code {
-            0 => Self::Done,
-            3 => Self::Negative,
-            _ => Self::Inconclusive,
-        }
-    }
-
     /// Scripts rely on these numbers, so none changes its meaning. `docs/reference/errors.md` lists
     /// them.
     pub fn code(self) -> u8 {
@@ -50,6 +43,16 @@ impl Exit {
             Self::NotPermitted => 5,
             Self::NotFound => 6,
             Self::Temporary => 75,
+        }
+    }
+}
+
+impl From<&Verdict> for Exit {
+    fn from(verdict: &Verdict) -> Self {
+        match verdict.conclusion() {
+            Conclusion::Passed => Self::Done,
+            Conclusion::Incomplete => Self::Inconclusive,
+            Conclusion::Failed => Self::Negative,
         }
     }
 }

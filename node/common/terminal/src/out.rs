@@ -9,9 +9,11 @@ use clap::ValueEnum;
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
+use tollbook_audit::verdict::Verdict;
 use tollbook_text::escape::{escape_line, escape_text};
 
 use crate::failure::{CommandFailure, Exit};
+use crate::progress;
 
 /// A spreadsheet evaluates a cell that begins with one of these as a formula.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -84,6 +86,7 @@ pub fn text(text: &str) -> Result<(), CommandFailure> {
 
 /// Prints bytes without escaping. Use only for signed data, or the contents of the user's own file.
 pub fn bytes(bytes: &[u8]) -> Result<(), CommandFailure> {
+    progress::clear();
     let mut stdout = io::stdout().lock();
     let printed = stdout.write_all(bytes).and_then(|()| stdout.flush());
     printed.map_err(|error| {
@@ -118,9 +121,26 @@ pub fn list<T: Serialize>(
     }
 }
 
+/// Ends a command that checks something: says what to do unless it has passed.
+pub fn verdict(
+    verdict: &Verdict,
+    printed: Result<(), CommandFailure>,
+) -> Result<Exit, CommandFailure> {
+    let exit = exit_with(verdict.into(), printed)?;
+    next_step(verdict);
+    Ok(exit)
+}
+
+/// Prints the last line of a check that has not passed.
+pub fn next_step(verdict: &Verdict) {
+    if let Some(step) = verdict.next_step() {
+        message(&format!("next step: {step}"));
+    }
+}
+
 /// Returns `exit` even if stdout was closed, so that a closed pipe does not hide a command's
 /// result.
-pub fn verdict(exit: Exit, printed: Result<(), CommandFailure>) -> Result<Exit, CommandFailure> {
+pub fn exit_with(exit: Exit, printed: Result<(), CommandFailure>) -> Result<Exit, CommandFailure> {
     match printed {
         Ok(()) | Err(CommandFailure::Closed) => Ok(exit),
         Err(failure) => Err(failure),
@@ -140,6 +160,7 @@ pub fn usage(error: &clap::Error) -> Result<Exit, CommandFailure> {
 
 /// Prints a message to stderr, and ignores write errors.
 pub fn note(text: &str) {
+    progress::clear();
     drop(writeln!(io::stderr().lock(), "{}", escape_text(text)));
 }
 

@@ -33,7 +33,10 @@ fn iso_time(time: Micros) -> String {
 /// returned for one call does not, and neither does anything that the client did.
 #[must_use]
 pub fn is_server_failure(status: &str, cause: Option<OutcomeCause>) -> bool {
+    let has_refused_handshake =
+        status == "not_sent" && matches!(cause, Some(OutcomeCause::Http(_)));
     matches!(status, "timeout" | "upstream_down")
+        || has_refused_handshake
         || matches!(
             cause,
             Some(

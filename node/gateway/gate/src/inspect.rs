@@ -175,7 +175,7 @@ impl Inspector {
         {
             return Some(examined);
         }
-        let turn = Box::pin(self.costly.turn_for_result(self.user)).await;
+        let turn = Box::pin(self.costly.turn_for_result(self.user, message.len())).await;
         let (policy, tool, message) = (self.policy.clone(), self.tool.clone(), message.clone());
         let examine = move || {
             let _turn = turn;

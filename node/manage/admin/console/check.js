@@ -37,6 +37,7 @@ let workerAddress;
 const logFile = (source, path = source.name) => ({ path, size: source.size, source });
 
 /** A chosen folder is an audit log, or contains one as `log`.
+ * Its own trust file could be anyone's, so it is not used.
  * @type {(chosen: File[]) => {files: LogFile[], trust?: LogFile}} */
 function filesOnDisk(chosen) {
   const all = chosen.map((file) => logFile(file, file.webkitRelativePath.replace(/^[^/]*\//, "")));
@@ -49,7 +50,7 @@ function filesOnDisk(chosen) {
   const files = all
     .filter(({ path }) => path.startsWith(folder))
     .map((file) => ({ ...file, path: file.path.slice(folder.length) }));
-  return { files, trust: all.find(({ path }) => path === "trust.policy") };
+  return { files };
 }
 
 /** @type {(report: CheckReport, job: CheckJob, isOwnTrust: boolean) => Child} */
@@ -72,7 +73,7 @@ function shownReport({ verdict, finding, summary }, { trust, known }, isOwnTrust
         "Log ID": summary.origin,
         Checkpoint: `${number(summary.size)} records, root ${summary.root}`,
         Signers: summary.isSingleSigner ? "a single signer" : summary.signers.join(", "),
-        "Trust file": `${trust.path}, ${isOwnTrust ? "from your disk" : "found next to the audit log, so it could have been replaced too"}`,
+        "Trust file": `${trust.path}, ${isOwnTrust ? "from your disk" : "from the node, so it could have been replaced too"}`,
         "Your checkpoint": known
           ? "matches"
           : "none given, so anyone with the signing keys could have rewritten the whole log",

@@ -149,7 +149,10 @@ export function serverWords({ name, transport, url, secret, on_change, ...texts 
     server ? "set" : "add",
     name || "NAME",
     ...flags({ "on-change": on_change, without: server && !all.length ? flag : "" }),
-    ...flags({ timeout: texts.timeout, without: server?.timeout && !texts.timeout ? "timeout" : "" }),
+    ...flags({
+      timeout: texts.timeout,
+      without: server?.timeout && !texts.timeout ? "timeout" : "",
+    }),
     stateOf(texts, server) === "stateless" ? "--stateless" : undefined,
     stateOf(texts, server) === "stateful" ? "--without=stateless" : undefined,
     ...all.map((one) => `--${flag}=${one.name}: ${one.from}`),

@@ -161,7 +161,11 @@ export function sandboxFacts({ program: stdio, sandbox = {}, separate_homes }) {
     "Network access": network ? NETWORK[network] : INHERITED,
     Hosts: list(sandbox.network),
     "Private networks": list(sandbox.private_networks),
-    "Readable directories": { "": INHERITED, any: READING.any, listed: [list(sandbox.reads), code] }[reading],
+    "Readable directories": {
+      "": INHERITED,
+      any: READING.any,
+      listed: [list(sandbox.reads), code],
+    }[reading],
     "Working directory": sandbox.directory,
     "Unix sockets": sandbox.unix_sockets && "Allowed",
     "Writable directories": list(stdio.writes),

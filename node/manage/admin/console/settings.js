@@ -76,7 +76,10 @@ async function twoPerson(mayChange) {
     "Two-person approval",
     mayChange && change,
     facts({
-      Mode: TWO_PERSON[setting] ?? "Policy changes need approval, until all nodes are upgraded",
+      Mode:
+        setting === "never" || setting === "everything"
+          ? TWO_PERSON[setting]
+          : "Policy changes need approval, until all nodes are upgraded",
       "Users who can approve": number(approvers),
       "Last break-glass": glass_broken && [time(glass_broken), ": ", foreign(reason)],
     }),

@@ -180,7 +180,10 @@ function changeButtons({ id, name, grants, credentials, role, account }) {
             `Offboarded: ${counted(done.grants, "grant")} revoked, ${counted(done.credentials, "credential")} removed.`,
           ),
           done.homes &&
-            notice("neutral", `If the user's homes on ${done.homes.join(", ")} have files, each node moves them to programs/kept in its data directory. Delete them there.`),
+            notice(
+              "neutral",
+              `If the user's homes on ${done.homes.join(", ")} have files, each node moves them to programs/kept in its data directory. Delete them there.`,
+            ),
           done.not_yet.length > 0 &&
             notice("unsure", `These nodes have not applied it yet: ${done.not_yet.join(", ")}.`),
           Object.entries(done.not_revoked).map(([issuer, count]) =>

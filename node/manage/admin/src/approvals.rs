@@ -5,7 +5,7 @@ pub(crate) mod dev;
 pub(crate) mod handlers;
 mod new_values;
 mod plan;
-mod queue;
+pub(crate) mod queue;
 pub(crate) mod two_person;
 
 use http::StatusCode;

@@ -10,7 +10,11 @@ pub(crate) mod exports;
 pub(crate) mod files;
 pub(crate) mod log_search;
 pub(crate) mod missing;
+pub(crate) mod readers;
 pub(crate) mod records;
+mod report;
+mod scan;
+mod streaming;
 mod team_changes;
 
 use http::StatusCode;
@@ -84,7 +88,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         get(
             "audit/report",
             Read,
-            files::report,
+            report::report,
             "Get the report that `tollbook audit report` produces",
         )
         .sends(BYTES),

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod findings;
 pub(crate) mod handlers;
 pub(crate) mod health;
+mod notices;
 pub(crate) mod operate;
 
 use http::{Method, StatusCode};
@@ -36,6 +37,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
         .returns::<api::HealthReport>(),
         get("health", Monitor, operate::health, "Get the health of this node and its cluster")
             .returns::<api::ClusterHealth>(),
+        get("notices", Read, notices::list, "List what needs a look, although nothing is broken")
+            .returns::<Vec<api::Notice>>()
+            .for_teams(),
         get("doctor", Read, operate::diagnose, "Run all checks on this node")
             .returns::<api::Diagnoses>(),
         get("doctor/production", Read, operate::checklist, "Test the production checklist")

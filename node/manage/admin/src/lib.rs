@@ -74,8 +74,6 @@ mod web;
 const CONNECTIONS: usize = 256;
 /// Maximum concurrent live views of calls.
 const LIVE_VIEWS: usize = 128;
-/// Maximum concurrent readers of the audit log. Each holds a file and a buffer.
-const READERS: usize = 8;
 
 /// State shared by all admin API requests.
 #[derive(Clone, Debug)]
@@ -92,7 +90,7 @@ struct AdminContext {
     checks: Arc<cluster::findings::SharedChecks>,
     connecting: Arc<oauth::PendingAuthorizations>,
     admins: Arc<NodeAdminTokens>,
-    readers: Arc<Semaphore>,
+    readers: Arc<audit::readers::LogReaders>,
     turns: Arc<web::turns::RequestTurns>,
     console: Arc<ConsoleParts>,
     /// Under `tollbook dev`, administrators also read payloads.
@@ -148,7 +146,7 @@ impl AdminService {
             checks: Arc::default(),
             connecting: Arc::default(),
             admins: Arc::new(NodeAdminTokens::open(&audit_log.identity.dir)?),
-            readers: Arc::new(Semaphore::new(READERS)),
+            readers: Arc::new(audit::readers::LogReaders::new()),
             turns: Arc::new(web::turns::RequestTurns::new()),
             is_dev,
             console: Arc::new(ConsoleParts {
@@ -183,6 +181,8 @@ async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
     {
         // Disable Nagle's algorithm, which would delay the short lines of streamed responses.
         drop(stream.set_nodelay(true));
+        // A client that follows the log sends nothing, so only this shows that its machine is gone.
+        tollbook_upstream::keep_alive(&stream);
         let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
             continue;
         };

@@ -2,6 +2,7 @@
 
 pub mod archiving;
 pub mod checkpoint;
+pub mod damage;
 pub mod eviction;
 pub mod payload_expiry;
 pub mod pruning;
@@ -48,6 +49,7 @@ pub struct AuditLog {
     pub evicted: Arc<EvictedLog>,
     /// Held while segments or tiles are deleted.
     pub deleting: Mutex<()>,
+    pub damage: damage::SuspectedDamage,
 }
 
 impl AuditLog {

@@ -190,6 +190,7 @@ pub async fn keep_up(audit_log: Arc<AuditLog>, counts: Arc<Mutex<Counts>>) {
         while !runtime.block_on(audit_log.gateway.health.stops_within(READ_EVERY)) {
             let read = counter.read_on();
             if let (Err(error), false) = (&read, had_error) {
+                audit_log.damage.note(&**error);
                 tracing::warn!(%error, "cannot read the audit log, so calls are not counted");
             }
             had_error = read.is_err();

@@ -27,7 +27,7 @@ pub use self::files::{check_bootstrap, check_config, check_directory};
 pub use self::findings::{NodeFindings, SlowChecks};
 pub use self::probes::{PROBE_WITHIN, ProbeResult};
 pub use self::production::{checklist, observed_items};
-pub use self::servers::{failing_servers, kept_homes, unreachable};
+pub use self::servers::{failing_servers, kept_homes, quarantines, unreachable};
 use crate::cluster::status::NodeStatusProbe;
 use crate::{inherited, log_key_store};
 

@@ -267,6 +267,7 @@ impl Node {
             gateway: Arc::clone(&gateway),
             evicted: archive.evicted_log(),
             archive,
+            damage: tollbook_control::audit_log::damage::SuspectedDamage::default(),
             deleting: tokio::sync::Mutex::default(),
             signed: watch::Sender::new(signed),
             ended: CancellationToken::new(),

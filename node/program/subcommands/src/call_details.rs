@@ -10,7 +10,7 @@ use tollbook_base::times::time;
 use tollbook_evidence::calls::{CallRow, STORED, why_unavailable};
 
 /// A line for each fact that the row has. `help` says why a stored payload was not read.
-pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
+pub(crate) fn story(row: &CallRow, condition: Option<&str>, help: Option<&str>) -> String {
     let payload = |status: &str, value: Option<&RawValue>| match (value, status) {
         (Some(value), _) => value.get().to_owned(),
         (None, STORED) => format!("(stored, not shown: {})", help.unwrap_or("it was not read")),
@@ -46,7 +46,9 @@ pub(crate) fn story(row: &CallRow, help: Option<&str>) -> String {
     lines.extend(row.resumes.clone().map(|call| ("continues", call)));
     lines.push(("policy", policy.unwrap_or_else(|| "(none)".to_owned())));
     lines.push(("decision", row.shown_decision().to_owned()));
-    for (name, value) in [("rule", &row.rule), ("reason", &row.reason), ("message", &row.message)] {
+    lines.extend(row.rule.clone().map(|rule| ("rule", rule)));
+    lines.extend(condition.map(|text| ("condition", text.to_owned())));
+    for (name, value) in [("reason", &row.reason), ("message", &row.message)] {
         lines.extend(value.clone().map(|value| (name, value)));
     }
     let checks = row.checks.iter().map(|(name, decision)| format!("{name}: {decision}"));

@@ -36,6 +36,28 @@ pub struct ClusterHealth {
     pub findings: Vec<Diagnosis>,
 }
 
+/// With this request header, a silent stream of JSON Lines gets a line `{"progress":INDEX}` every
+/// few seconds.
+pub const PROGRESS_HEADER: &str = "tollbook-progress";
+/// A response with this header is still being prepared, so its first bytes can take minutes.
+pub const PREPARING_HEADER: &str = "tollbook-preparing";
+
+/// Something that needs a look, although nothing is broken.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Notice {
+    /// `break_glass`, `approvals`, `may_have_run`, `errors`, `quarantine`, `denials` or `grants`,
+    /// from the most urgent to the least.
+    pub check: String,
+    /// What has happened.
+    pub message: String,
+    /// The name of the server that it is about.
+    pub server: Option<String>,
+    /// The rule that has denied calls.
+    pub rule: Option<String>,
+    /// The index of a record that shows it.
+    pub record: Option<u64>,
+}
+
 /// How far the leader's uploads to the archive have got.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ArchiveHealth {

@@ -278,11 +278,16 @@ async fn open_socket(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = TcpStream::connect(address).await?;
     // Requests are small and wait for their responses, so disable Nagle's algorithm.
     socket.set_nodelay(true)?;
+    keep_alive(&socket);
+    Ok(socket)
+}
+
+/// Lets an idle connection fail within minutes once the other machine is gone.
+pub fn keep_alive(socket: &TcpStream) {
     // Some systems lack one of these options, and the connection works without them.
-    if let Err(error) = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEP_ALIVE) {
+    if let Err(error) = SockRef::from(socket).set_tcp_keepalive(&TCP_KEEP_ALIVE) {
         tracing::debug!(%error, "cannot enable TCP keep-alive");
     }
-    Ok(socket)
 }
 
 fn server_name(origin: &Origin) -> Result<ServerName<'static>, ConnectFailure> {

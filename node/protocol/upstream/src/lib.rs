@@ -49,7 +49,7 @@ use http::HeaderValue;
 
 pub use tollbook_commands::command::is_plain_remote;
 
-pub use connect::ConnectRules;
+pub use connect::{ConnectRules, keep_alive};
 pub use no_proxy::NoProxy;
 pub use pool::{Outgoing, Pool, PoolLimits, ReplyBody, SentRequest};
 pub use resolve::Resolver;

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use smol_str::SmolStr;
 
-use tollbook_audit::record::{IntentRecord, Reservation, ShadowDecision, Verdict};
+use tollbook_audit::record::{IntentRecord, RecordedDecision, Reservation, ShadowDecision};
 use tollbook_audit::{self as audit, Record, hex};
 
 use self::facts::{FactLists, FactTexts};
@@ -358,7 +358,7 @@ impl State {
                 EvaluatedElement::Allow(held, request) => (held, request),
                 EvaluatedElement::Deny(_) => (CallReservations::default(), None),
             };
-            let verdict = (Verdict::Allow, request.as_deref());
+            let verdict = (RecordedDecision::Allow, request.as_deref());
             let index = self.intent_record(entry, recorded, element, verdict, (&new, false));
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
                 self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
@@ -402,7 +402,7 @@ impl State {
                 }
                 EvaluatedElement::Deny(ruling) => ruling,
             };
-            let verdict = Verdict::Deny {
+            let verdict = RecordedDecision::Deny {
                 rule: &ruling.rule,
                 pointer: ruling.pointer.as_deref(),
                 reason: ruling.reason,
@@ -449,7 +449,7 @@ impl State {
         entry: &mut Entry,
         RecordedIntent { parts, shadows }: &RecordedIntent<'_>,
         element: &Element,
-        (verdict, request): (Verdict<'_>, Option<&str>),
+        (verdict, request): (RecordedDecision<'_>, Option<&str>),
         (held, is_over_budget): (&[QuotaReservation], bool),
     ) -> u64 {
         let (asked, intent) = (&parts.asked, &parts.asked.intent);

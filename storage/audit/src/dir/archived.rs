@@ -6,6 +6,7 @@ use std::boxed::Box;
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::vec::Vec;
 
 use super::{begins_at, log_dir, open_file, segments, time_at};
@@ -63,6 +64,8 @@ pub struct ArchivedFrames {
 pub struct LogFolder {
     path: PathBuf,
     pub(crate) archive: Option<Arc<dyn ArchivedRecords>>,
+    /// Set when the result is no longer wanted.
+    abandoned: Option<Arc<AtomicBool>>,
 }
 
 impl Deref for LogFolder {
@@ -75,8 +78,7 @@ impl Deref for LogFolder {
 
 impl<P: AsRef<Path> + ?Sized> From<&P> for LogFolder {
     fn from(path: &P) -> Self {
-        let (path, archive) = (path.as_ref().to_path_buf(), None);
-        Self { path, archive }
+        Self { path: path.as_ref().to_path_buf(), archive: None, abandoned: None }
     }
 }
 
@@ -89,8 +91,20 @@ impl From<&Self> for LogFolder {
 impl LogFolder {
     #[must_use]
     pub fn with_archive(path: PathBuf, archive: Arc<dyn ArchivedRecords>) -> Self {
-        let archive = Some(archive);
-        Self { path, archive }
+        Self { path, archive: Some(archive), abandoned: None }
+    }
+
+    /// Makes every read of records fail once `abandoned` is set.
+    #[must_use]
+    pub fn until(self, abandoned: Arc<AtomicBool>) -> Self {
+        Self { abandoned: Some(abandoned), ..self }
+    }
+
+    pub(super) fn check_wanted(&self) -> io::Result<()> {
+        if self.abandoned.as_ref().is_some_and(|it| it.load(Ordering::Relaxed)) {
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the reader has gone"));
+        }
+        Ok(())
     }
 
     /// The records that are read from the archive, or `0..0`.

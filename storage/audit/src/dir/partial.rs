@@ -12,7 +12,9 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use self::checks::PartialChecks;
-use super::{CheckedBytes, VerifyOptions, log_dir, open_file, open_held, read_saved, read_trust};
+use super::{
+    CheckedBytes, LogRecord, VerifyOptions, log_dir, open_file, open_held, read_saved, read_trust,
+};
 use crate::check::Check;
 use crate::layout::{CHECKPOINT, SEGMENTS};
 use crate::limits::RECORD_BYTES_MAX;
@@ -42,6 +44,12 @@ pub fn is_partial(dir: &Path) -> bool {
     !log_dir(dir).join(SEGMENTS).is_dir() && (has(SELECTION) || has(RECORDS))
 }
 
+/// The grants and the period that a partial export claims to have. `None` for anything else.
+#[must_use]
+pub fn selection(dir: &Path) -> Option<PartialSelection> {
+    is_partial(dir).then(|| read_selection(&folder_of(dir)).ok()).flatten()
+}
+
 fn folder_of(dir: &Path) -> PathBuf {
     let inner = dir.join(PARTIAL);
     if inner.is_dir() { inner } else { dir.into() }
@@ -54,6 +62,8 @@ pub struct PartialRecords {
     proof: BufReader<File>,
     line: Vec<u8>,
     tree: Tree,
+    /// The hash of the last record that was read.
+    leaf: Hash,
     /// Size of the checkpoint.
     size: u64,
     /// Bytes read from the records file, and its total size.
@@ -71,6 +81,7 @@ impl PartialRecords {
             proof: BufReader::new(proof),
             line: Vec::new(),
             tree: Tree::new(),
+            leaf: [0; 32],
             size,
             bytes: (0, total),
         })
@@ -82,7 +93,7 @@ impl PartialRecords {
     }
 
     /// The next record and its index. Only the root at the end shows that it is authentic.
-    pub fn read(&mut self) -> Result<Option<(u64, &[u8])>, VerifyFailure> {
+    pub fn read(&mut self) -> Result<Option<LogRecord<'_>>, VerifyFailure> {
         self.line.clear();
         let mut limited = self.records.by_ref().take(LINE_BYTES_MAX);
         let read = limited.read_until(b'\n', &mut self.line);
@@ -104,8 +115,9 @@ impl PartialRecords {
             let height = first_height(self.tree.size(), index);
             self.tree.push_subtree(height, root);
         }
-        self.tree.push(leaf_hash(record));
-        Ok(Some((index, record)))
+        self.leaf = leaf_hash(record);
+        self.tree.push(self.leaf);
+        Ok(Some(LogRecord { index, bytes: record, digest: &self.leaf }))
     }
 
     /// Checks, after the last record, that records and proof make exactly the signed tree.
@@ -171,16 +183,16 @@ fn verify_records(
     (report.records, report.notes) = (own.size(), 1);
     let mut records = PartialRecords::open(folder, own.size())?;
     let mut root_at_known = None;
-    while let Some((index, record)) = records.read()? {
-        let checked = checks.record(index, record, report);
+    while let Some(LogRecord { index, bytes, .. }) = records.read()? {
+        let checked = checks.record(index, bytes, report);
         checked.map_err(|check| at_record(index, check))?;
         if known.as_ref().is_some_and(|known| known.size() == index + 1) {
             root_at_known = Some(records.tree.root());
         }
-        let ((now, total), before) = (records.bytes, report.bytes);
+        let (now, total) = records.bytes;
         report.bytes = now;
         if let Some(progress) = options.progress {
-            progress(CheckedBytes { before, now, total });
+            progress(CheckedBytes { now, total });
         }
     }
     records.finish(own.root())?;

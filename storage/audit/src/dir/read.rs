@@ -9,13 +9,20 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::vec::{self, Vec};
 use std::{format, thread};
 
-use super::{CheckedBytes, LogFolder, READ_BYTES, log_dir, open_file, unreadable};
+use super::{LogFolder, LogRecord, READ_BYTES, RecordVisitor, log_dir, open_file, unreadable};
 use crate::check::Check;
 use crate::examine::ExaminedPiece;
 use crate::frame::whole_frames;
 use crate::layout::{SEGMENTS, segment_name};
 use crate::report::VerificationResult;
 use crate::verify::{Depth, NoteFile, Verifier, VerifyFailure};
+
+/// The bytes of the log that have been checked, and the size of all that are to be checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CheckedBytes {
+    pub now: u64,
+    pub total: u64,
+}
 
 /// The segments, read one piece at a time.
 pub(super) struct SegmentSource {
@@ -114,6 +121,7 @@ impl SegmentSource {
         let failed = |error: io::Error| {
             unreadable(&path.clone().unwrap_or_else(|| self.folder.clone()), &error)
         };
+        self.log.check_wanted().map_err(failed)?;
         let mut file = match (self.open.take(), begins) {
             (None, Some(first_index)) => self.open(first_index).map_err(failed)?,
             (Some(file), _) => file,
@@ -132,6 +140,7 @@ impl SegmentSource {
 struct VerifierTurn<'v, 't, N> {
     turn: u64,
     verifier: &'v mut Verifier<'t, N>,
+    visitor: &'v mut dyn RecordVisitor,
     stopped: Option<VerifyFailure>,
 }
 
@@ -158,11 +167,12 @@ impl ReadSettings {
         self,
         source: SegmentSource,
         verifier: &mut Verifier<'_, N>,
+        visitor: &mut dyn RecordVisitor,
     ) -> Result<(), VerifyFailure>
     where
         N: Iterator<Item = Result<NoteFile, VerifyFailure>> + Send,
     {
-        let course = VerifierTurn { turn: 0, verifier, stopped: None };
+        let course = VerifierTurn { turn: 0, verifier, visitor, stopped: None };
         let shared = ReadShared {
             source: Mutex::new(source),
             course: Mutex::new(course),
@@ -208,15 +218,29 @@ impl<N: Iterator<Item = Result<NoteFile, VerifyFailure>>> ReadShared<'_, '_, N> 
         if course.stopped.is_some() {
             return false;
         }
-        let before = course.verifier.bytes();
         course.stopped = piece.check(course.verifier, examined, rest).err();
+        if course.stopped.is_none() {
+            visit(examined, course.visitor);
+        }
         course.turn += 1;
         if let Some((progress, total)) = self.reading.progress {
             let now = course.verifier.bytes();
-            progress(CheckedBytes { before, now, total });
+            progress(CheckedBytes { now, total });
         }
         self.turned.notify_all();
         course.stopped.is_none()
+    }
+}
+
+fn visit(examined: &ExaminedPiece<'_>, visitor: &mut dyn RecordVisitor) {
+    let mut records = examined.records.iter();
+    for frame in &examined.frames {
+        let of_frame = records.by_ref().take(frame.header.count as usize);
+        for (index, record) in (frame.header.first_index..).zip(of_frame) {
+            if let Ok(view) = &record.view {
+                visitor.visit(LogRecord { index, bytes: record.bytes, digest: &frame.hash }, view);
+            }
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! frame on its own; verifying the whole log is the verifier's job.
 
 use core::fmt;
-use std::collections::VecDeque;
+use core::ops::Range;
 use std::fs::File;
 use std::io::{self, Cursor, Read as _, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,9 @@ use std::vec;
 use std::vec::Vec;
 
 use super::{LogFolder, list, log_dir, open_file, read_some, seek};
-use crate::frame::{FRAME_BYTES_MAX, FrameError, FrameHeader, next_frame};
+use crate::frame::{
+    FRAME_BYTES_MAX, FrameError, FrameHeader, HASH_BYTES, HEADER_BYTES, next_frame,
+};
 use crate::layout::{SEGMENTS, parse_segment_name, segment_name};
 use crate::record::Micros;
 
@@ -21,6 +23,15 @@ const BUFFER_BYTES: usize = 2 * FRAME_BYTES_MAX;
 /// The first index of each segment in a data directory or a log directory, ascending.
 pub fn segments(dir: &Path) -> io::Result<Vec<u64>> {
     list(&log_dir(dir).join(SEGMENTS), parse_segment_name)
+}
+
+/// A record as it was read.
+#[derive(Clone, Copy, Debug)]
+pub struct LogRecord<'a> {
+    pub index: u64,
+    pub bytes: &'a [u8],
+    /// A checked hash that commits to the record: that of its frame, or else its leaf hash.
+    pub digest: &'a [u8; 32],
 }
 
 /// Iterates over records with their indices. `None` is not final: a later call picks up records
@@ -41,7 +52,12 @@ pub struct Records {
     next: u64,
     /// Index of the first record that is wanted.
     from: u64,
-    ready: VecDeque<(u64, Vec<u8>)>,
+    /// The records of the current frame that were not read yet, in `buffer`, with their lengths.
+    unread: Range<usize>,
+    /// The hash of the current frame.
+    frame_hash: Option<[u8; HASH_BYTES]>,
+    /// Whether each frame so far has named the hash of the one before it.
+    is_chained: bool,
     failed: bool,
 }
 
@@ -131,7 +147,9 @@ impl Records {
             taken: 0,
             filled: 0,
             from: 0,
-            ready: VecDeque::new(),
+            unread: 0..0,
+            frame_hash: None,
+            is_chained: true,
             failed: false,
         };
         if let Some(found) = found
@@ -171,41 +189,67 @@ impl Records {
         Ok(true)
     }
 
-    /// Reads until a record is ready; `false` when there is none for now.
-    fn advance(&mut self) -> Result<bool, RecordsError> {
+    /// As [`Iterator::next`], without a copy of the record.
+    pub fn next_borrowed(&mut self) -> Result<Option<LogRecord<'_>>, RecordsError> {
+        if self.failed {
+            return Ok(None);
+        }
+        let Some(place) = self.advance().inspect_err(|_| self.failed = true)? else {
+            return Ok(None);
+        };
+        Ok(self.buffer.get(place).zip(self.frame_hash.as_ref()).map(|(bytes, digest)| LogRecord {
+            index: self.next.saturating_sub(1),
+            bytes,
+            digest,
+        }))
+    }
+
+    /// The hash of the last record's frame, if it commits to all records that were read.
+    #[must_use]
+    pub const fn chain(&self) -> Option<[u8; HASH_BYTES]> {
+        if self.is_chained { self.frame_hash } else { None }
+    }
+
+    /// The place of the next wanted record in the buffer; `None` when there is none for now.
+    fn advance(&mut self) -> Result<Option<Range<usize>>, RecordsError> {
         loop {
-            self.take_frames()?;
-            if !self.ready.is_empty() {
-                return Ok(true);
-            }
-            let more = self.read().and_then(|read| if read { Ok(true) } else { self.open_next() });
-            if !more.map_err(RecordsError::Io)? {
-                return Ok(false);
+            let unread = self.buffer.get(self.unread.clone()).unwrap_or_default();
+            if let Some(length) = unread.first_chunk() {
+                let start = self.unread.start + length.len();
+                self.unread.start = start + usize::from(u16::from_be_bytes(*length));
+                self.next = self.next.saturating_add(1);
+                if self.next > self.from {
+                    return Ok(Some(start..self.unread.start));
+                }
+            } else if !self.take_frame()? {
+                let more =
+                    self.read().and_then(|read| if read { Ok(true) } else { self.open_next() });
+                if !more.map_err(RecordsError::Io)? {
+                    return Ok(None);
+                }
             }
         }
     }
 
-    fn take_frames(&mut self) -> Result<(), RecordsError> {
-        while self.ready.is_empty() {
-            let rest = self.buffer.get(self.taken..self.filled).unwrap_or_default();
-            let record = self.next;
-            let frame = next_frame(rest).map_err(|error| RecordsError::Frame { record, error })?;
-            let Some(frame) = frame else { break };
-            if frame.header.first_index != record {
-                return Err(RecordsError::Order { record });
-            }
-            for record in frame.records() {
-                if self.next >= self.from {
-                    self.ready.push_back((self.next, record.to_vec()));
-                }
-                self.next = self.next.saturating_add(1);
-            }
-            self.taken += frame.bytes.len();
+    /// Returns whether the buffer had a whole frame.
+    fn take_frame(&mut self) -> Result<bool, RecordsError> {
+        let rest = self.buffer.get(self.taken..self.filled).unwrap_or_default();
+        let record = self.next;
+        let frame = next_frame(rest).map_err(|error| RecordsError::Frame { record, error })?;
+        let Some(frame) = frame else { return Ok(false) };
+        if frame.header.first_index != record {
+            return Err(RecordsError::Order { record });
         }
-        Ok(())
+        let previous = self.frame_hash.replace(frame.hash);
+        self.is_chained &= previous.is_none_or(|hash| hash == frame.header.prev_frame_hash);
+        let start = self.taken;
+        self.taken += frame.bytes.len();
+        self.unread = start + HEADER_BYTES..self.taken - HASH_BYTES;
+        Ok(true)
     }
 
     fn read(&mut self) -> io::Result<bool> {
+        self.log.check_wanted()?;
         self.buffer.copy_within(self.taken..self.filled, 0);
         self.filled -= self.taken;
         self.taken = 0;
@@ -260,15 +304,7 @@ impl Iterator for Records {
     type Item = Result<(u64, Vec<u8>), RecordsError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
-        }
-        match self.advance() {
-            Ok(_) => self.ready.pop_front().map(Ok),
-            Err(error) => {
-                self.failed = true;
-                Some(Err(error))
-            }
-        }
+        let record = self.next_borrowed().transpose()?;
+        Some(record.map(|record| (record.index, record.bytes.to_vec())))
     }
 }

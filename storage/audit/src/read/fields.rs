@@ -6,7 +6,11 @@
 use std::borrow::Cow;
 use std::vec::Vec;
 
+use crate::encode::plain_prefix;
 use crate::read::RecordText;
+
+/// Room for the fields of an ordinary intent.
+const FIELDS_EXPECTED: usize = 32;
 
 /// The fields of a record or of an object in it: name and value as written.
 #[derive(Clone, Debug)]
@@ -14,8 +18,17 @@ pub struct Fields<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> Fields<'a> {
     pub fn of(record: &'a str) -> Self {
-        let items = items(inside(record, '{', '}'));
-        Self(items.filter_map(|item| item.strip_prefix('"')?.split_once("\":")).collect())
+        let mut fields = Vec::with_capacity(FIELDS_EXPECTED);
+        let mut rest = inside(record, '{', '}');
+        while let Some(field) = rest.strip_prefix('"')
+            && let Some((name, after)) = field.split_at_checked(end_of_text(field.as_bytes()))
+            && let Some(after) = after.strip_prefix("\":")
+            && let Some((value, after)) = after.split_at_checked(end_of_item(after))
+        {
+            fields.push((name, value));
+            rest = after.strip_prefix(',').unwrap_or("");
+        }
+        Self(fields)
     }
 
     pub fn text(&self, name: &str) -> Option<RecordText<'a>> {
@@ -86,20 +99,35 @@ fn items(mut rest: &str) -> impl Iterator<Item = &str> {
 }
 
 fn end_of_item(text: &str) -> usize {
-    let (mut depth, mut in_text, mut escaped) = (0_u32, false, false);
-    for (at, byte) in text.bytes().enumerate() {
+    let bytes = text.as_bytes();
+    let mut depth = 0_u32;
+    let mut at = 0;
+    while let Some(byte) = bytes.get(at) {
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b'"' => in_text = !in_text,
-            _ if in_text => {}
+            b'"' => at += 1 + end_of_text(bytes.get(at + 1..).unwrap_or_default()),
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth = depth.saturating_sub(1),
             b',' if depth == 0 => return at,
             _ => {}
         }
+        at += 1;
     }
     text.len()
+}
+
+/// The offset of the closing quote, in the bytes after an opening one.
+#[inline]
+fn end_of_text(bytes: &[u8]) -> usize {
+    let mut at = 0;
+    loop {
+        at += plain_prefix(bytes.get(at..).unwrap_or_default());
+        match bytes.get(at) {
+            None => return bytes.len(),
+            Some(b'"') => return at,
+            Some(b'\\') => at += 2,
+            Some(_) => at += 1,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! The result of checking a log's payloads. It is reported beside the verification result and
-//! never changes that result.
+//! The result of checking a log's payloads. Damage to them says nothing about the records.
 
 use alloc::format;
 use alloc::string::{String, ToString as _};
@@ -8,7 +7,7 @@ use core::fmt;
 
 use crate::layout::{PAYLOADS, payload_name};
 use crate::quoting::ReportJson;
-use crate::record::PayloadRef;
+use crate::record::{Micros, PayloadRef};
 
 /// Why a payload cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -71,10 +70,24 @@ pub struct PayloadReport {
     pub damaged: u64,
     /// Payloads that were not checked, because the log directory has no payload folder.
     pub not_included: u64,
+    /// Where those are instead.
+    pub package: PayloadPackage,
     /// The damaged payloads, by file and cause.
     pub damage: Vec<DamagedPayloads>,
     /// The record at which the check stopped, because the audit log could not be read.
     pub stopped_at: Option<u64>,
+    /// The newest record whose payload counts as expired, and its time.
+    pub last_expired: Option<(u64, Micros)>,
+}
+
+/// The file in which an export has its payloads, encrypted for the auditor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PayloadPackage {
+    #[default]
+    None,
+    Present,
+    /// The export had one, which is missing or empty.
+    Lost,
 }
 
 /// Payloads of one file that are damaged in the same way.
@@ -148,6 +161,15 @@ impl PayloadReport {
     /// The counts, in one line.
     #[must_use]
     pub fn summary(&self) -> String {
+        if self.package != PayloadPackage::None {
+            let state = match self.package {
+                PayloadPackage::Lost => "whose encrypted file is missing or empty",
+                PayloadPackage::None | PayloadPackage::Present => {
+                    "encrypted for the auditor; `recheck` compares them with the records"
+                }
+            };
+            return format!("{}, {state}", self.not_included);
+        }
         if self.not_included > 0 {
             return format!(
                 "{} not checked, because the folder `{PAYLOADS}` is missing; that is normal for \
@@ -160,8 +182,7 @@ impl PayloadReport {
             line += &format!(", {} expired", self.expired);
         }
         if self.damaged > 0 {
-            line +=
-                &format!(", {} damaged; this does not affect the audit log itself", self.damaged);
+            line += &format!(", {} damaged", self.damaged);
         }
         if let Some(index) = self.stopped_at {
             line += &format!("; not checked from record {index} on, which cannot be read");

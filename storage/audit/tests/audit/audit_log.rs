@@ -6,7 +6,7 @@ use tollbook_audit::frame::{FRAME_CONTEXT, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::note::{Checkpoint, LogKey};
 use tollbook_audit::record::{
     AdminRecord, ClockRecord, ConfigRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
-    Member, NodeRecord, OutcomeRecord, RecordVersion, Reservation, Verdict as Decision,
+    Member, NodeRecord, OutcomeRecord, RecordVersion, RecordedDecision as Decision, Reservation,
 };
 use tollbook_audit::report::{Report, Strictness, VerificationResult};
 use tollbook_audit::trust::{Trust, single_signer_text};

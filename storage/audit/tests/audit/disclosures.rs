@@ -8,7 +8,7 @@ use tollbook_audit::dir::{self, RecordToProve, WitnessError};
 use tollbook_audit::disclosure::{Disclosure, DisclosureError};
 use tollbook_audit::hex;
 use tollbook_audit::note::{NodeKey, Note, VerifierKey};
-use tollbook_audit::record::{IntentRecord, OutcomeRecord, Verdict};
+use tollbook_audit::record::{IntentRecord, OutcomeRecord, RecordedDecision};
 use tollbook_audit::trust::Trust;
 
 use crate::audit_log::{AuditLog, call_id, intent, key, trust};
@@ -25,7 +25,7 @@ pub(crate) fn committed() -> (AuditLog, String) {
     };
     let (all, amount) = (to(ARGUMENTS, r#"{"amount":250}"#), to("args.amount", "250"));
     let commitments: &[(&str, &str)] = &[("args", &all), ("args.amount", &amount)];
-    let asked = IntentRecord { commitments, ..intent(1, Verdict::Allow) };
+    let asked = IntentRecord { commitments, ..intent(1, RecordedDecision::Allow) };
     audit_log.entry(&[(Some(&call), Record::Intent(asked))]);
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = OutcomeRecord {

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::record::{
-    AdminRecord, DenyAuth, IntentRecord, PolicyRef, RefusedRecord, Verdict as Decision,
+    AdminRecord, DenyAuth, IntentRecord, PolicyRef, RecordedDecision as Decision, RefusedRecord,
 };
 use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::{Record, hex};
@@ -374,7 +374,7 @@ fn an_export_verifies_without_the_original_log() {
     let away = Folder::new("unpacked");
     let out = away.root.join("pack");
     let all = EvidenceQuery::default();
-    let exported = run(&["export".as_ref(), &folder.root, &out]);
+    let exported = run(&["export".as_ref(), &folder.root, &out, "--trust-included".as_ref()]);
     assert_eq!(exported.status.code(), Some(0), "{exported:?}");
     let trust =
         VerifyOptions { trust: Some(folder.root.join("trust.policy")), ..VerifyOptions::default() };
@@ -417,8 +417,9 @@ fn an_export_verifies_without_the_original_log() {
     assert!(readme.contains("exceptions\n\nTollbook is a gateway"), "{readme}");
     assert!(!readme.contains(['{', '}']), "{readme}");
     assert!(readme.contains("THE RECORDS OF ALL GRANTS"), "{readme}");
-    let renewed = run(&["report".as_ref(), &out, "--format".as_ref(), "csv".as_ref()]);
-    assert_eq!(renewed.status.code(), Some(0));
+    let renewed =
+        run(&["report".as_ref(), &out, "--format=csv".as_ref(), "--trust-included".as_ref()]);
+    assert_eq!(renewed.status.code(), Some(4), "the export has no arguments to recheck");
     assert_eq!(renewed.stdout, fs::read(out.join("report.csv")).unwrap());
 }
 

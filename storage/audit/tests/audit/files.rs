@@ -66,7 +66,11 @@ impl Folder {
 
     fn run(&self, args: &[&str]) -> Output {
         let mut command = verifier();
-        command.arg(&self.root).args(args).output().unwrap()
+        command.arg(&self.root).args(args);
+        if !args.contains(&"--trust") {
+            command.arg("--trust-included");
+        }
+        command.output().unwrap()
     }
 }
 

@@ -3,8 +3,8 @@
 use tollbook_audit::Record;
 use tollbook_audit::record::{
     AdminRecord, Approval, BaselineRecord, CensusRecord, ConnectionRecord, IntentRecord,
-    ListRecord, Manifest, ManifestTool, NodeRecord, OutcomeRecord, RecordVersion, RecordedPackage,
-    RefusedRecord, ReplyInspection, SoftwareRecord, TextRecord, Verdict,
+    ListRecord, Manifest, ManifestTool, NodeRecord, OutcomeRecord, RecordVersion, RecordedDecision,
+    RecordedPackage, RefusedRecord, ReplyInspection, SoftwareRecord, TextRecord,
 };
 
 use crate::audit_log::{AuditLog, call_id, key};
@@ -99,7 +99,7 @@ impl AuditLog {
         });
         let intent = IntentRecord {
             gs: self.next_gs(),
-            verdict: Verdict::Allow,
+            verdict: RecordedDecision::Allow,
             grant_revision: 1,
             request: Some(APPROVAL.request),
             ..full_intent()
@@ -189,7 +189,7 @@ impl AuditLog {
     fn allowed_in_full(&mut self, call: &str) {
         let intent = IntentRecord {
             gs: self.next_gs(),
-            verdict: Verdict::Allow,
+            verdict: RecordedDecision::Allow,
             grant_revision: 1,
             clear: &[("args.order", "\"A-17\""), ("args.amount", "250")],
             ..full_intent()
@@ -209,7 +209,7 @@ impl AuditLog {
         let denied = IntentRecord { gs: self.next_gs(), grant_revision: 1, ..full_intent() };
         let allowed = IntentRecord {
             gs: self.next_gs(),
-            verdict: Verdict::Allow,
+            verdict: RecordedDecision::Allow,
             grant_revision: 1,
             ..full_intent()
         };

@@ -6,8 +6,8 @@ use tollbook_audit::record::RecordedChecks;
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ConfigRecord, DenyAuth, GenesisRecord, IntentRecord,
     KeyRecord, ListRecord, Manifest, Member, NodeRecord, OutcomeRecord, PayloadRef, PolicyRef,
-    RecordVersion, RecordedContext, RecordedInputs, RecordedPayload, RecordedSender,
-    RecordedWorkload, Reservation, ShadowDecision, Verdict,
+    RecordVersion, RecordedContext, RecordedDecision, RecordedInputs, RecordedPayload,
+    RecordedSender, RecordedWorkload, Reservation, ShadowDecision,
 };
 use tollbook_audit::{Common, Micros, Record};
 
@@ -107,7 +107,7 @@ fn longest_lists(long: &str) -> [String; 5] {
         method: long,
         tool: some,
         tool_definition: some,
-        verdict: Verdict::Deny { rule: long, pointer: some, reason: some, message: some },
+        verdict: RecordedDecision::Deny { rule: long, pointer: some, reason: some, message: some },
         policy: Some(PolicyRef { name: long, revision: u64::MAX, digest: long }),
         grant_revision: u64::MAX,
         server_revision: u64::MAX,
@@ -122,7 +122,7 @@ fn longest_lists(long: &str) -> [String; 5] {
         ..longest_context(long)
     };
     let allowed = Record::Intent(IntentRecord {
-        verdict: Verdict::Allow,
+        verdict: RecordedDecision::Allow,
         reservations: &reservations,
         ..denied
     });

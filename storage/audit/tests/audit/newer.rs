@@ -4,7 +4,7 @@
 use tollbook_audit::Record;
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::read::{RecordError, RecordKind, RecordView};
-use tollbook_audit::record::Verdict as Decision;
+use tollbook_audit::record::RecordedDecision as Decision;
 use tollbook_audit::report::{Report, VerificationResult};
 use tollbook_report::{EvidenceQuery, Format};
 
@@ -57,7 +57,9 @@ fn version_2_reads_version_1_fields_and_skips_unknown_ones() {
     for line in golden() {
         let newer = second(line);
         let first = RecordView::parse(line.as_bytes()).unwrap();
-        assert_eq!(RecordView::parse(newer.as_bytes()).unwrap(), first, "{newer}");
+        let mut read = RecordView::parse(newer.as_bytes()).unwrap();
+        read.text = line;
+        assert_eq!(read, first, "{newer}");
         for at in places(&newer) {
             for value in VALUES {
                 let member = format!(",\"a_new_one\":{value}");

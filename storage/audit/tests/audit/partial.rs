@@ -265,7 +265,8 @@ fn an_export_of_a_user_has_all_of_their_grants_in_any_letter_case() {
         .args([&exports.log.root, &exports.out()])
         .args(["--user", "anna@BANK.example"])
         .output();
-    assert_eq!(run.unwrap().status.code(), Some(0));
+    // The recheck rejects these made-up calls, and the export is written all the same.
+    assert_eq!(run.unwrap().status.code(), Some(3));
     let report = exports.verify();
     // The only census of the second grant also names another user's grant.
     assert_eq!(outcome_of(&report), WARNED, "{report}");

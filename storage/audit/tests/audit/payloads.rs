@@ -11,7 +11,7 @@ use tollbook_audit::payload::{
     verify_with_payloads,
 };
 use tollbook_audit::read::RecordView;
-use tollbook_audit::record::{IntentRecord, RecordVersion, RecordedPayload, Verdict};
+use tollbook_audit::record::{IntentRecord, RecordVersion, RecordedDecision, RecordedPayload};
 use tollbook_audit::report::VerificationResult;
 use tollbook_audit::{Micros, Record};
 
@@ -46,7 +46,7 @@ impl Captured {
                 audit_log.gs += 1;
                 let record = IntentRecord {
                     payload: Some(RecordedPayload::Stored(payload)),
-                    ..intent(audit_log.gs, Verdict::Allow)
+                    ..intent(audit_log.gs, RecordedDecision::Allow)
                 };
                 audit_log.entry(&[(Some(&call), Record::Intent(record))]);
                 calls.push((index, audit_log.meta.wall_us, payload));
@@ -92,7 +92,7 @@ fn the_quick_search_finds_the_references_that_the_parser_finds() {
 }
 
 #[test]
-fn each_kind_of_damage_is_named_and_leaves_the_result_unchanged() {
+fn each_kind_of_damage_is_named_and_fails_the_verification() {
     let log = Captured::new("payloads-damage");
     let intact = verify_with_payloads(&log.folder.root, &VerifyOptions::default());
     assert_eq!(intact.verdict, VerificationResult::Valid, "{intact}");
@@ -125,7 +125,7 @@ fn each_kind_of_damage_is_named_and_leaves_the_result_unchanged() {
     let output = command.arg(&log.folder.root).arg("--strict").output();
     let output = output.unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success() && text.starts_with("valid\n"));
+    assert!(output.status.code() == Some(3) && text.starts_with("damaged\n"));
     let file = log.name(2).replace("log/", "");
     let line = format!("{file}: record {}: the payload file was changed", index(7));
     assert!(text.contains(&line), "{text}");

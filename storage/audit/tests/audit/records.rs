@@ -6,8 +6,8 @@ use tollbook_audit::read::{IntentDecision, RecordError, RecordKind, RecordView};
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ClockRecord, ConfigRecord, DenyAuth, EraseRecord,
     GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
-    OutcomeRecord, PolicyRef, PruneRecord, RecordVersion, RefusedRecord, Reservation, SealRecord,
-    StateRecord, Verdict,
+    OutcomeRecord, PolicyRef, PruneRecord, RecordVersion, RecordedDecision, RefusedRecord,
+    Reservation, SealRecord, StateRecord,
 };
 use tollbook_audit::{Common, Micros, Record};
 
@@ -52,7 +52,7 @@ pub(crate) fn full_intent() -> IntentRecord<'static> {
         method: "tools/call",
         tool: Some("refund"),
         tool_definition: Some("bb22"),
-        verdict: Verdict::Deny {
+        verdict: RecordedDecision::Deny {
             rule: "/tools/refund/deny_if/args.amount-gt",
             pointer: Some("/tools/refund/deny_if/0"),
             reason: Some("indeterminate"),
@@ -194,7 +194,7 @@ pub(crate) fn short_intent() -> IntentRecord<'static> {
         session: None,
         tool: None,
         tool_definition: None,
-        verdict: Verdict::Allow,
+        verdict: RecordedDecision::Allow,
         policy: None,
         reservations: &[],
         argument_keys: &[],

@@ -3,7 +3,9 @@
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::VerifyOptions;
-use tollbook_audit::record::{AdminRecord, IntentRecord, RecordVersion, Verdict as Decision};
+use tollbook_audit::record::{
+    AdminRecord, IntentRecord, RecordVersion, RecordedDecision as Decision,
+};
 use tollbook_audit::{Record, hex};
 use tollbook_report::{Evidence, EvidenceQuery, Format, RecheckSummary};
 
@@ -98,6 +100,8 @@ fn a_recheck_is_in_every_format_and_its_violations_are_next_to_the_result() {
     let folder = signed("page-recheck", &mut log());
     let mut evidence = report(&folder, &EvidenceQuery::default());
     evidence.recheck = Some(RecheckSummary {
+        excluded: 0,
+        verdict: tollbook_audit::verdict::Verdict::after(1, ""),
         left_to_prompt: 0,
         confirmed: 1_200,
         violated: 2,

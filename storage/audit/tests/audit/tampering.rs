@@ -2,8 +2,8 @@
 
 use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
-    AdminRecord, CensusRecord, GenesisRecord, IntentRecord, NodeRecord, PolicyRef, SealRecord,
-    Verdict as Decision,
+    AdminRecord, CensusRecord, GenesisRecord, IntentRecord, NodeRecord, PolicyRef,
+    RecordedDecision as Decision, SealRecord,
 };
 use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::trust::{Trust, single_signer_text};

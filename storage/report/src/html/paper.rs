@@ -11,7 +11,7 @@ use crate::show::{count, plural};
 
 /// The result with a capital letter.
 pub(super) fn result_word(paper: &WorkingPaper) -> String {
-    let (first, rest) = paper.result().0.split_at(1);
+    let (first, rest) = paper.result().split_at(1);
     first.to_uppercase() + rest
 }
 
@@ -45,7 +45,7 @@ pub(super) fn write(paper: &WorkingPaper, out: &mut dyn Write) -> io::Result<()>
 fn with_code(text: &str) -> String {
     let text = esc(text);
     if text.matches('`').count() % 2 == 1 {
-        return text;
+        return text.into_owned();
     }
     let parts = text.split('`').zip([false, true].into_iter().cycle());
     let shown = |(part, is_code): (&str, bool)| {
@@ -55,7 +55,7 @@ fn with_code(text: &str) -> String {
 }
 
 fn banner(paper: &WorkingPaper, out: &mut dyn Write) -> io::Result<()> {
-    let (class, sentence) = match paper.result().0 {
+    let (class, sentence) = match paper.result() {
         "passed" => ("good", "Everything was tested, without an exception.".to_owned()),
         "incomplete" => {
             ("look", "No exception was found, but not everything was tested.".to_owned())

@@ -56,13 +56,15 @@ pub(super) fn write(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> 
 
 fn result(evidence: &Evidence, summary: &SummaryPage, out: &mut dyn Write) -> io::Result<()> {
     let report = &evidence.report;
-    let has_failed_test = evidence.paper.as_ref().is_some_and(|paper| paper.result().1 != 0);
+    let has_failed_test =
+        evidence.paper.as_ref().is_some_and(|paper| paper.assess().exit_code() != 0);
     let class = match report.verdict {
         // Green would suggest that the test has passed.
         VerificationResult::Valid if has_failed_test => "plain",
         VerificationResult::Valid if summary.cautions.is_empty() => "good",
         VerificationResult::Exceptions | VerificationResult::Valid => "look",
-        VerificationResult::Diverged
+        VerificationResult::Damaged
+        | VerificationResult::Diverged
         | VerificationResult::Incomplete
         | VerificationResult::Tampered
         | VerificationResult::Unreadable => "bad",
@@ -105,6 +107,6 @@ fn calls(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     }
     out.write_all(b"</dl>\n<div class=\"charts\">\n")?;
     chart::decisions(out, calls)?;
-    chart::most(out, "Calls by server", &evidence.tally.servers, SERVERS_MAX)?;
+    chart::most(out, "Calls by server", &evidence.tally.calls.servers, SERVERS_MAX)?;
     out.write_all(b"</div>\n")
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use crate::passes::each;
 use crate::subject::EvidenceSubject;
-use crate::{EvidenceQuery, ExportError, each};
+use crate::{EvidenceQuery, ExportError};
 use tollbook_audit::is_same_user;
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::users::UserDirectory;
@@ -16,8 +17,8 @@ pub(crate) fn select(
     wanted: &EvidenceQuery,
 ) -> io::Result<Result<(PartialSelection, EvidenceSubject), ExportError>> {
     let mut directory = UserDirectory::default();
-    each(dir, 0..u64::MAX, |index, record| {
-        directory.add(index, record);
+    each(dir, 0..u64::MAX, |record| {
+        directory.add(record.index, record.bytes);
         Ok(())
     })?;
     let subject = EvidenceSubject::of(directory, wanted).map_err(ExportError::Ambiguous);

@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::Path;
 
+use crate::SignedRecords;
+use crate::passes::{CHANGED, each, parse};
 use crate::subject::EvidenceSubject;
-use crate::{CHANGED, SignedRecords, each, parse};
 use tollbook_audit::dir::partial::links::{
     GrantNames, RecordLink, Referent, counts, is_about_user, is_timeless, referents,
 };
-use tollbook_audit::dir::{self, VerifyOptions, read_checkpoint};
+use tollbook_audit::dir::{self, LogRecord, VerifyOptions, read_checkpoint};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, note_name};
 use tollbook_audit::partial::PartialSelection;
 use tollbook_audit::partial::gaps::GapRoots;
 use tollbook_audit::read::fields::Fields;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordView};
-use tollbook_audit::report::{CheckpointCoverage, Report};
+use tollbook_audit::report::Report;
 use tollbook_audit::tree::leaf_hash;
 
 /// Decides which records are exported.
@@ -46,10 +47,10 @@ impl<'s> PartialPlan<'s> {
         source: &Report,
         options: &VerifyOptions,
     ) -> io::Result<Self> {
-        let size = signed_size(source);
+        let size = source.signed();
         let (mut referred, mut before, mut prune) = (BTreeSet::new(), BTreeMap::new(), None);
-        each(dir, source.first_record..size, |index, record| {
-            let Some((text, view)) = parse(record) else {
+        each(dir, source.first_record..size, |LogRecord { index, bytes, .. }| {
+            let Some((text, view)) = parse(bytes) else {
                 return Ok(());
             };
             if view.kind == RecordKind::Prune && source.first_record > 0 {
@@ -175,20 +176,13 @@ impl<'s> PartialPlan<'s> {
     }
 }
 
-const fn signed_size(report: &Report) -> u64 {
-    match report.covered {
-        CheckpointCoverage::To { size, .. } => size,
-        CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => 0,
-    }
-}
-
 /// The signed checkpoint that the verification of the log accepted.
 pub(crate) fn checkpoint_of(
     dir: &Path,
     source: &Report,
     options: &VerifyOptions,
 ) -> io::Result<String> {
-    let (log, size) = (dir::log_dir(dir), signed_size(source));
+    let (log, size) = (dir::log_dir(dir), source.signed());
     // The numbered file comes first, because witnesses' signatures are added to it.
     let own = [log.join(CHECKPOINTS).join(note_name(size)), log.join(CHECKPOINT)];
     let files = own.into_iter().chain(options.known.clone());

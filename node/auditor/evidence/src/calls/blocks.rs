@@ -189,7 +189,8 @@ impl CallLog {
     }
 
     /// The index of the oldest available record.
-    pub(super) fn first_record(&self) -> u64 {
+    #[must_use]
+    pub fn first_record(&self) -> u64 {
         self.segments.first().map_or(0, |segment| segment.first)
     }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::evicted::EvictionError;
+use crate::history::HistoryError;
 
 /// Why a search stopped. The rows before it are correct, but there may be more.
 #[derive(Debug, Error)]
@@ -24,6 +25,8 @@ pub enum CallsError {
     /// A file or folder of the log cannot be read.
     #[error("cannot read `{}`", path.display())]
     File { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    History(HistoryError),
     /// The receiver of the rows has failed or gone away.
     #[error("cannot deliver the result")]
     Output(#[source] io::Error),

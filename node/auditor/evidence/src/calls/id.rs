@@ -20,6 +20,23 @@ pub(super) fn request_key(grant: &str, request: &str) -> u128 {
     hashed(&[grant, request])
 }
 
+/// The number under which summaries list the records of a kind that name a call, or that do not.
+pub(super) fn kind_key(kind: &str, names_call: bool) -> u128 {
+    hashed(&[kind]) << 1 | u128::from(names_call)
+}
+
+pub(super) const fn names_call(kind_key: u128) -> bool {
+    kind_key & 1 == 1
+}
+
+/// `None` for a record in an unknown form. In the known ones, `call` comes right after the kind.
+pub(super) fn kind_key_of(record: &[u8]) -> Option<u128> {
+    let forms = [br#"{"v":1,"k":""#, br#"{"v":2,"k":""#];
+    let rest = forms.into_iter().find_map(|form| record.strip_prefix(form))?;
+    let (kind, rest) = rest.split_at_checked(rest.iter().position(|byte| *byte == b'"')?)?;
+    Some(kind_key(str::from_utf8(kind).ok()?, rest.starts_with(br#"","call":"#)))
+}
+
 /// The keys of all UUIDs that begin with this text.
 pub(super) fn keys_with_prefix(text: &str) -> Option<RangeInclusive<u128>> {
     let (number, count) = digits(text).filter(|(_, count)| *count >= PREFIX_DIGITS_MIN)?;

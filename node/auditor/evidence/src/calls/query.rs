@@ -179,6 +179,16 @@ impl CallQuery {
 /// Matches a call if any of the columns has one of the hashes listed for it. Hashes are sorted.
 pub(super) type ColumnTest = Vec<(SummaryColumn, Vec<u16>)>;
 
+/// The test for calls that have one of the values in one of the columns.
+pub(super) fn column_test(columns: &[SummaryColumn], values: &[String]) -> ColumnTest {
+    let hashed = |column: &SummaryColumn| {
+        let mut hashes = Vec::from_iter(values.iter().map(|value| column.hash(value)));
+        hashes.sort_unstable();
+        (*column, hashes)
+    };
+    columns.iter().map(hashed).collect()
+}
+
 impl CallFilter {
     pub(super) fn times(&self) -> Range<u64> {
         self.since.unwrap_or(0)..self.until.unwrap_or(u64::MAX)
@@ -220,15 +230,10 @@ impl CallFilter {
         ];
         let set = all.into_iter().filter(|(_, values)| !values.is_empty());
         let of_user = owned.as_deref().map(|grants| ([GrantId].as_slice(), grants));
-        let hashed = |column: SummaryColumn, values: &[String]| {
-            let mut hashes = Vec::from_iter(values.iter().map(|value| column.hash(value)));
-            hashes.sort_unstable();
-            (column, hashes)
-        };
         let visible = self.visible_servers.as_deref().map(|ids| ([ServerId].as_slice(), ids));
         set.chain(of_user)
             .chain(visible)
-            .map(|(columns, values)| columns.iter().map(|it| hashed(*it, values)).collect())
+            .map(|(columns, values)| column_test(columns, values))
             .collect()
     }
 

@@ -117,6 +117,9 @@ pub struct CallRow {
     pub rule: Option<String>,
     /// Why, if not by the rule's conditions.
     pub reason: Option<String>,
+    /// The JSON Pointer to that rule's deciding part, in its policy or guardrail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pointer: Option<String>,
     /// The policy's message for the denial.
     pub message: Option<String>,
     /// The approval request that denied the call, or let it pass.
@@ -343,6 +346,7 @@ struct RowIntent {
     tool: Option<String>,
     verdict: String,
     rule: Option<String>,
+    pointer: Option<String>,
     reason: Option<String>,
     message: Option<String>,
     policy: Option<CallPolicy>,
@@ -457,6 +461,7 @@ impl CallRow {
             decision: intent.verdict,
             policy: intent.policy,
             rule: intent.rule,
+            pointer: intent.pointer,
             reason: intent.reason,
             message: intent.message,
             request: intent.request,

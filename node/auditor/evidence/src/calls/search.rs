@@ -279,7 +279,7 @@ impl<'f> CallScan<'f> {
         progress: OnProgress<'_>,
     ) -> Result<Vec<FoundCall>, CallsError> {
         let candidates: Vec<_> = log.read(block, |summary| {
-            let numbers = self.candidates(summary)?.into_iter();
+            let numbers = candidates(summary, self.ids.as_ref(), &self.tests)?.into_iter();
             numbers.map(|number| summary.call(number)).collect()
         })?;
         let mut calls = Vec::with_capacity(candidates.len());
@@ -297,27 +297,30 @@ impl<'f> CallScan<'f> {
         calls.retain(|call| self.filter.matches_outcome(&call.row));
         Ok(calls)
     }
-
-    /// The numbers of the calls that the summary does not rule out.
-    fn candidates(&self, summary: &mut SummaryReader<'_>) -> Option<Vec<usize>> {
-        let count = summary.header.calls;
-        let mut numbers = self.ids.as_ref().map(|ids| summary.with_ids(ids));
-        for test in &self.tests {
-            let mut marks = vec![false; count];
-            for (column, hashes) in test {
-                summary.mark(*column, hashes, &mut marks)?;
-            }
-            let is_marked = |number: &usize| marks.get(*number) == Some(&true);
-            numbers = Some(Some(match numbers {
-                Some(numbers) => numbers?.into_iter().filter(is_marked).collect(),
-                None => (0..count).filter(is_marked).collect(),
-            }));
-        }
-        numbers.unwrap_or_else(|| Some((0..count).collect()))
-    }
 }
 
-const fn overlaps(range: &Range<u64>, (first, last): (u64, u64)) -> bool {
+/// The numbers of the calls that the summary does not rule out.
+pub(super) fn candidates(
+    summary: &mut SummaryReader<'_>,
+    ids: Option<&RangeInclusive<u128>>,
+    tests: &[ColumnTest],
+) -> Option<Vec<usize>> {
+    let count = summary.header.calls;
+    let mut numbers = match ids {
+        Some(ids) => summary.with_ids(ids)?,
+        None => (0..count).collect(),
+    };
+    for test in tests {
+        let mut marks = vec![false; count];
+        for (column, hashes) in test {
+            summary.mark(*column, hashes, &mut marks)?;
+        }
+        numbers.retain(|number| marks.get(*number) == Some(&true));
+    }
+    Some(numbers)
+}
+
+pub(super) const fn overlaps(range: &Range<u64>, (first, last): (u64, u64)) -> bool {
     range.start <= last && first < range.end
 }
 

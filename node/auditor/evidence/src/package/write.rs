@@ -7,7 +7,6 @@ use std::io::Write;
 
 use age::stream::StreamWriter;
 
-use tollbook_audit::Micros;
 use tollbook_audit::commitment::REPLY;
 use tollbook_audit::read::{RecordKind, RecordView};
 use tollbook_audit::report::CheckpointCoverage;
@@ -25,6 +24,17 @@ pub struct PayloadTotals {
     pub unavailable: BTreeMap<String, u64>,
 }
 
+impl PayloadTotals {
+    /// The payloads that should exist, and could not be read.
+    #[must_use]
+    pub fn lost(&self) -> u64 {
+        let never_or_no_longer = ["erased", "expired", "too_large", "over_budget", "no_key"];
+        let lost =
+            self.unavailable.iter().filter(|(why, _)| !never_or_no_longer.contains(&&***why));
+        lost.map(|(_, count)| count).sum()
+    }
+}
+
 /// Takes the lines of `POST /api/v1/audit/payloads`, and encrypts them.
 pub struct PayloadSink<'w> {
     out: StreamWriter<&'w mut dyn Write>,
@@ -34,9 +44,24 @@ pub struct PayloadSink<'w> {
     read_to: u64,
     /// The call of the last line with arguments.
     call: String,
-    /// Results whose outcome has not been read yet: its index, the call, and the commitment.
-    results: BTreeMap<u64, (String, Option<[u8; 32]>)>,
+    /// By the index of their outcome, which has not been read yet.
+    results: BTreeMap<u64, PendingResult>,
     totals: PayloadTotals,
+}
+
+struct PendingResult {
+    call: String,
+    /// `None` if the line has no value.
+    committed: Option<[u8; 32]>,
+}
+
+impl PendingResult {
+    fn is_of(&self, record: &RecordView<'_>) -> bool {
+        let signed = record.payload_commitment().map(|(_, signed)| signed);
+        record.kind == RecordKind::Outcome
+            && record.call.is_some_and(|call| call == *self.call)
+            && self.committed.is_none_or(|committed| signed == Some(committed))
+    }
 }
 
 /// Adds the encrypted payloads to an export. `fetch` asks a node for the calls of
@@ -109,7 +134,7 @@ impl PayloadSink<'_> {
             }
             let committed = line.value.as_ref().map(|_| commitment(&line));
             let committed = committed.map(|valid| valid.ok_or(mismatch)).transpose()?;
-            self.results.insert(line.index, (line.call.clone(), committed));
+            self.results.insert(line.index, PendingResult { call: line.call.clone(), committed });
         } else if !self.find_intent(&line)? {
             return Err(mismatch);
         }
@@ -125,10 +150,21 @@ impl PayloadSink<'_> {
 
     /// Advances to the intent of a line's call. Returns whether it exists and matches the line.
     fn find_intent(&mut self, line: &PayloadLine) -> Result<bool, PackageError> {
-        while let Some(record) = self.records.next() {
-            let (index, record) = record.map_err(PackageError::Write)?;
-            let view = RecordView::parse(&record).map_err(|_| PackageError::Mismatch { index })?;
-            let is_wanted = self.pass(index, &view)?;
+        while let Some((index, record)) =
+            self.records.next_borrowed().map_err(PackageError::Write)?
+        {
+            self.read_to = index;
+            let result = self.results.remove(&index);
+            if result.is_none() && !RecordKind::Intent.is_of(record) {
+                continue;
+            }
+            let view = RecordView::parse(record).map_err(|_| PackageError::Mismatch { index })?;
+            if result.is_some_and(|result| !result.is_of(&view)) {
+                return Err(PackageError::Mismatch { index });
+            }
+            let is_wanted = view.kind == RecordKind::Intent
+                && self.filter.since.is_none_or(|since| since <= view.t.0)
+                && self.filter.until.is_none_or(|until| view.t.0 < until);
             if is_wanted && view.call.is_some_and(|call| call == *line.call) {
                 self.call.clone_from(&line.call);
                 return Ok(if line.path == REPLY {
@@ -142,24 +178,6 @@ impl PayloadSink<'_> {
             }
         }
         Ok(false)
-    }
-
-    /// Checks a record against the pending result at its index, if any. Returns whether the record
-    /// is an intent of the period.
-    fn pass(&mut self, index: u64, view: &RecordView<'_>) -> Result<bool, PackageError> {
-        self.read_to = index;
-        if let Some((call, committed)) = self.results.remove(&index) {
-            let signed = view.payload_commitment().map(|(_, signed)| signed);
-            let is_own =
-                view.kind == RecordKind::Outcome && view.call.is_some_and(|of| of == *call);
-            if !is_own || committed.is_some_and(|committed| signed != Some(committed)) {
-                return Err(PackageError::Mismatch { index });
-            }
-        }
-        let (since, until) = (self.filter.since.map(Micros), self.filter.until.map(Micros));
-        Ok(view.kind == RecordKind::Intent
-            && since.is_none_or(|since| since <= view.t)
-            && until.is_none_or(|until| view.t < until))
     }
 
     fn finish(mut self) -> Result<PayloadTotals, PackageError> {

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
-use tollbook_audit::dir::{self, LogFolder, VerifyOptions};
+use tollbook_audit::dir::{LogFolder, VerifyOptions};
 use tollbook_audit::report::Report;
-use tollbook_report::{SignedRecords, WorkingPaper};
+use tollbook_report::{WorkingPaper, verify_with};
 
+use super::call_survey::CallSurvey;
 pub(crate) use super::gaps::ChainedLog;
-use super::population::{CallSurvey, PaperDraft, Population};
-use super::sets::SetSurvey;
-use super::{CallPayloads, PayloadAccess, RecheckError, TellEvent, first_pass};
+use super::population::{PaperDraft, Population};
+use super::{CallPayloads, PayloadAccess, RecheckError, RecheckSurvey, TellEvent};
 
 /// An export or a log, and how to verify and decrypt it.
 #[derive(Debug)]
@@ -28,25 +28,25 @@ pub(crate) fn test_logs<'a, 'l>(
     test: impl FnOnce(PaperDraft<'a>, Vec<ChainedLog<'l>>) -> Result<WorkingPaper, RecheckError>,
 ) -> Result<WorkingPaper, RecheckError> {
     let mut paper = WorkingPaper::new(title);
-    let verified = logs.into_iter().map(|log| (dir::verify(log.folder, &log.options), log));
+    let verified = logs.into_iter().map(|log| {
+        let mut pass = RecheckSurvey::with_calls();
+        let (verification, _) = verify_with(&log.folder.into(), &log.options, &mut pass);
+        (verification, pass, log)
+    });
     let mut verified = Vec::from_iter(verified);
-    verified.sort_by_key(|(verification, _)| verification.first_us);
-    verified.iter().for_each(|(verification, _)| paper.add_log(verification));
+    verified.sort_by_key(|(verification, ..)| verification.first_us);
+    verified.iter().for_each(|(verification, ..)| paper.add_log(verification));
     if !paper.is_verified() {
         return Ok(paper);
     }
-    check_links(&Vec::from_iter(verified.iter().map(|(verification, _)| verification)))?;
+    check_links(&Vec::from_iter(verified.iter().map(|(verification, ..)| verification)))?;
     let mut chain = Vec::new();
     let mut survey = CallSurvey::default();
-    for (verification, LogToTest { folder, access, .. }) in verified {
+    for (verification, pass, LogToTest { folder, access, .. }) in verified {
         let payloads = CallPayloads::open(folder, &verification, access)?;
-        let folder = LogFolder::from(folder);
-        let mut sets = SetSurvey::new(&verification);
-        let records = SignedRecords::open(&folder, &verification)?;
-        let pass = first_pass(records, &verification, &mut |index, record| {
-            sets.note(index, record).and_then(|()| survey.note(index, record))
-        })?;
-        chain.push(ChainedLog { folder, verification, payloads, pass, sets });
+        let mut pass = pass.finish()?;
+        survey.extend(pass.calls.take().unwrap_or_default());
+        chain.push(ChainedLog { folder: LogFolder::from(folder), verification, payloads, pass });
     }
     test(PaperDraft::new(paper, &chain, survey, population, tell)?, chain)
 }

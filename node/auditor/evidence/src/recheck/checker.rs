@@ -27,6 +27,7 @@ use super::sets::ShortHash;
 use super::sets::{AddedValues, SetLedger, SetSurvey, ValueStatus};
 use super::sources::{SourceCall, SourceCalls};
 use super::stack;
+use super::survey::RecordedLosses;
 use crate::calls::PayloadLine;
 use crate::history::{
     History, HistoryError, LockSubject, ObjectKind, ObjectState, PlacedLocks, RecordedChange,
@@ -82,6 +83,7 @@ pub(super) struct CallChecker<'h> {
     grants: HashMap<String, Rc<GrantAtIndex<'h>>>,
     ended_sign_ins: HashSet<Box<str>>,
     open: HashMap<Box<str>, UnsettledCall>,
+    losses: RecordedLosses,
     totals: RecheckTotals,
 }
 
@@ -105,6 +107,7 @@ impl<'h> CallChecker<'h> {
         history: &'h History,
         resumed: ResumedCalls,
         sets: SetSurvey,
+        losses: RecordedLosses,
         partial: Option<&'h PartialFacts>,
     ) -> Self {
         Self {
@@ -124,6 +127,7 @@ impl<'h> CallChecker<'h> {
             grants: HashMap::new(),
             ended_sign_ins: HashSet::new(),
             open: HashMap::new(),
+            losses,
             totals: RecheckTotals::default(),
         }
     }
@@ -564,20 +568,8 @@ impl<'h> CallChecker<'h> {
         intent: &CheckedIntent<'_>,
         found: CallFindings,
     ) -> Vec<Violation> {
-        if !found.violations.is_empty() {
-            self.totals.violating += 1;
-        } else if found.unchecked.is_empty() && intent.is_left_to_prompt() {
-            self.totals.left_to_prompt += 1;
-        } else if found.unchecked.is_empty() {
-            self.totals.confirmed += 1;
-        } else {
-            self.totals.unchecked += 1;
-            for reason in found.unchecked {
-                let calls = self.totals.reasons.entry(reason).or_default();
-                calls.calls += 1;
-                calls.first_call.get_or_insert_with(|| (*intent.call).to_owned());
-            }
-        }
+        let is_explained = found.unchecked.iter().all(|it| self.losses.explains(*it, intent));
+        self.totals.add(intent, &found, is_explained);
         found.violations.into_iter().map(|found| violation((index, intent), found)).collect()
     }
 }

@@ -242,7 +242,7 @@ impl<'h> CallEvaluator<'h> {
         });
         let json = json.and_then(|json| {
             match policy.policies().any(|it| it.reads_omitted(tool, json.root())) {
-                true if policy.capture(Some(tool)).omits => Err(UncheckedReason::NotCaptured),
+                true if policy.capture(Some(tool)).omits => Err(UncheckedReason::Omitted),
                 true | false => Ok(json),
             }
         });

@@ -3,8 +3,7 @@
 use tollbook_audit::dir::LogFolder;
 use tollbook_audit::report::Report;
 
-use super::sets::SetSurvey;
-use super::{CallPayloads, FirstPass};
+use super::{CallPayloads, RecheckSurvey};
 use crate::history::rfc_3339;
 
 /// A log that has been verified, and read once.
@@ -12,8 +11,7 @@ pub(crate) struct ChainedLog<'a> {
     pub(crate) folder: LogFolder,
     pub(crate) verification: Report,
     pub(crate) payloads: CallPayloads<'a>,
-    pub(crate) pass: FirstPass,
-    pub(super) sets: SetSurvey,
+    pub(crate) pass: RecheckSurvey,
 }
 
 /// A time from which calls may be missing, with inclusive ends.

@@ -1,16 +1,15 @@
 //! Chooses the calls that an auditor's test reports, and collects its findings.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
-use tollbook_audit::execution::Execution;
-use tollbook_audit::read::RecordKind;
 use tollbook_report::ItemClass::{self, Excluded, Tested};
 use tollbook_report::{FindingCall, FindingKind, FindingWeight, PaperFinding, WorkingPaper};
 
+use super::call_survey::CallSurvey;
 use super::gaps::{ChainedLog, gaps};
-use super::records::{CUT, CheckedIntent, CheckedOutcome, parse};
+use super::records::{CUT, CheckedIntent};
 use super::{RecheckError, RecheckEvent, TellEvent};
-use crate::history::{HistoryError, rfc_3339};
+use crate::history::rfc_3339;
 
 pub(crate) const OUTSIDE_PERIOD: &str = "calls outside the period";
 pub(crate) const FURTHER_ROUNDS: &str = "further input rounds of one call";
@@ -61,36 +60,6 @@ impl Population {
             listed(&self.servers),
             listed(&self.tools)
         )
-    }
-}
-
-/// What the first pass over the records has learned about calls.
-#[derive(Debug, Default)]
-pub(crate) struct CallSurvey {
-    unsent: HashSet<Box<str>>,
-    /// The calls that their server rejected without running them.
-    turned_away: HashSet<Box<str>>,
-    /// The input rounds that a later call continues.
-    continued: HashSet<Box<str>>,
-    intents: u64,
-}
-
-impl CallSurvey {
-    pub(crate) fn note(&mut self, index: u64, record: &[u8]) -> Result<(), HistoryError> {
-        if RecordKind::Outcome.is_of(record) {
-            let outcome: CheckedOutcome<'_> = parse(index, record)?;
-            if outcome.execution() == Execution::DidNotRun {
-                let calls =
-                    if outcome.may_be_unsent() { &mut self.unsent } else { &mut self.turned_away };
-                calls.insert(Box::from(&*outcome.call));
-            }
-        } else if RecordKind::Intent.is_of(record) {
-            let intent: CheckedIntent<'_> = parse(index, record)?;
-            self.intents += 1;
-            let earlier = intent.resumes.as_deref().filter(|_| intent.is_allowed());
-            self.continued.extend(earlier.map(Box::from));
-        }
-        Ok(())
     }
 }
 

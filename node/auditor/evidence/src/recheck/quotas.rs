@@ -29,14 +29,10 @@ pub(super) struct QuotaHold {
 pub(super) struct ResumedCalls(HashMap<Box<str>, Option<Vec<QuotaHold>>>);
 
 impl ResumedCalls {
-    /// Registers the call that an intent resumes, if any. Quotes inside strings are escaped, so the
-    /// search can match only the field itself.
-    pub(super) fn note(&mut self, intent: &[u8]) {
-        let text = str::from_utf8(intent).unwrap_or_default();
-        if text.contains(",\"resumes\":\"")
-            && self.0.len() < RESUMED_MAX
-            && let Some((_, rest)) = text.split_once(",\"resumes\":\"")
-            && let Some((call, _)) = rest.split_once('"')
+    /// Registers the call that an intent resumes, if any.
+    pub(super) fn note(&mut self, intent: &str) {
+        if self.0.len() < RESUMED_MAX
+            && let Some(call) = super::records::resumed_by(intent)
         {
             self.0.insert(call.into(), None);
         }

@@ -22,6 +22,17 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(
     parsed.ok_or(HistoryError::Malformed(index))
 }
 
+/// The call that an intent resumes. Quotes inside strings are escaped, so the search can match only
+/// the field itself.
+pub(super) fn resumed_by(intent: &str) -> Option<&str> {
+    const FIELD: &str = ",\"resumes\":\"";
+    // `contains` is vectorised, and `split_once` is not.
+    if !intent.contains(FIELD) {
+        return None;
+    }
+    Some(intent.split_once(FIELD)?.1.split_once('"')?.0)
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
 pub(crate) struct CheckedIntent<'a> {

@@ -7,7 +7,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use tollbook_audit::report::{Report, Strictness};
+use tollbook_audit::verdict::{Conclusion, Verdict};
 
+use super::records::CheckedIntent;
 use crate::history::rfc_3339;
 
 /// Why a call should not have passed.
@@ -80,6 +82,7 @@ pub enum UncheckedReason {
     Definition,
     Pinning,
     NotCaptured,
+    Omitted,
     TooLarge,
     NotExported,
     OutsidePeriod,
@@ -132,15 +135,17 @@ impl UncheckedReason {
                 "the policy reads their arguments, which were not captured; see `tollbook audit \
                  capture`"
             }
+            Self::Omitted => "a rule reads an argument that their policy omits from the log",
             Self::TooLarge => "their arguments were over the capture limit",
             Self::NotExported => {
-                "the policy reads their arguments; export with `--payloads`, and pass `--identity`"
+                "the policy reads their arguments; export with `--payloads`, and pass `--identity`, \
+                 or pass `--recovery-key` for a backup or an archive"
             }
             Self::OutsidePeriod => {
                 "the export has payloads, but not theirs, as for calls outside `--since` and \
                  `--until`; export a longer period to check them"
             }
-            Self::Erased => "the key for their arguments was erased",
+            Self::Erased => "the key for their arguments was erased or is missing",
             Self::Expired => "their arguments were deleted after the retention period",
             Self::PayloadLost => {
                 "their arguments were missing, damaged or not decryptable on the exporting node; \
@@ -219,8 +224,8 @@ pub struct UncheckedCalls {
     pub first_call: Option<String>,
 }
 
-/// The counts of a recheck. Each allowed call is confirmed, left to a prompt, violating or
-/// unchecked.
+/// The counts of a recheck. Each allowed call is confirmed, left to a prompt, violating,
+/// excluded or unchecked.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct RecheckTotals {
     /// Calls that the gateway denied. They did not pass, so they are not evaluated.
@@ -233,6 +238,8 @@ pub struct RecheckTotals {
     pub left_to_prompt: u64,
     /// Allowed calls that should not have passed.
     pub violating: u64,
+    /// Calls whose check signed records make impossible, and a node's newest, unsigned calls.
+    pub excluded: u64,
     /// Other calls, for which at least one check was impossible.
     pub unchecked: u64,
     /// Allowed calls with the decision of an external check, which is taken from the record.
@@ -240,13 +247,53 @@ pub struct RecheckTotals {
     /// The unchecked calls by reason. One call can have several reasons.
     #[serde(skip)]
     pub reasons: BTreeMap<UncheckedReason, UncheckedCalls>,
+    /// The excluded calls by reason.
+    #[serde(skip)]
+    pub exclusions: BTreeMap<UncheckedReason, UncheckedCalls>,
 }
 
 impl RecheckTotals {
-    pub(super) fn add_unsigned(&mut self, calls: u64) {
+    /// Counts an allowed call. `is_explained` says that records explain each impossible check.
+    pub(super) fn add(
+        &mut self,
+        intent: &CheckedIntent<'_>,
+        found: &CallFindings,
+        is_explained: bool,
+    ) {
+        if !found.violations.is_empty() {
+            self.violating += 1;
+        } else if !found.unchecked.is_empty() {
+            let (total, reasons) = self.class(is_explained);
+            *total += 1;
+            for reason in &found.unchecked {
+                let calls = reasons.entry(*reason).or_default();
+                calls.calls += 1;
+                calls.first_call.get_or_insert_with(|| (*intent.call).to_owned());
+            }
+        } else if intent.is_left_to_prompt() {
+            self.left_to_prompt += 1;
+        } else {
+            self.confirmed += 1;
+        }
+    }
+
+    /// A node signs its newest records within a second. A copy's will never be signed.
+    pub(super) fn add_unsigned(&mut self, calls: u64, is_of_node: bool) {
         if calls > 0 {
-            self.unchecked += calls;
-            self.reasons.entry(UncheckedReason::Unsigned).or_default().calls = calls;
+            let (total, reasons) = self.class(is_of_node);
+            *total += calls;
+            reasons.entry(UncheckedReason::Unsigned).or_default().calls = calls;
+        }
+    }
+
+    const fn class(
+        &mut self,
+        is_excluded: bool,
+    ) -> (&mut u64, &mut BTreeMap<UncheckedReason, UncheckedCalls>) {
+        if is_excluded {
+            (&mut self.excluded, &mut self.exclusions)
+        } else {
+            (&mut self.unchecked, &mut self.reasons)
         }
     }
 }
@@ -275,31 +322,54 @@ pub struct RecheckReport {
 }
 
 impl RecheckReport {
-    #[must_use]
-    pub fn result(&self) -> RecheckResult {
-        match &self.totals {
-            None => RecheckResult::Unverified,
-            Some(totals) if totals.violating > 0 => RecheckResult::Violated,
-            Some(totals)
-                if totals.unchecked > 0 || self.may_lack_calls() || self.may_lack_first_calls() =>
-            {
-                RecheckResult::Incomplete
-            }
-            Some(totals) if totals.confirmed + totals.left_to_prompt == 0 => {
-                RecheckResult::Incomplete
-            }
-            Some(_) => RecheckResult::Enforced,
-        }
+    pub fn assess(&self) -> Verdict {
+        self.assess_excluding(&[])
     }
 
-    /// As for `tollbook audit verify`: 0, 3 for a negative result, or 4 for an inconclusive one.
+    /// For an archive, which has all records that exist. If its log begins after a restore or a
+    /// prune, the signed record of that explains what the first calls cannot be compared with.
+    pub fn assess_archive(&self) -> Verdict {
+        self.assess_excluding(&[UncheckedReason::EarlierCalls, UncheckedReason::ApprovalRecords])
+    }
+
+    fn assess_excluding(&self, explained: &[UncheckedReason]) -> Verdict {
+        let of_log = self.verification.assess(Strictness::Lenient);
+        let Some(totals) = &self.totals else { return of_log };
+        let allowed =
+            totals.confirmed + totals.left_to_prompt + totals.violating + totals.unchecked;
+        let mut verdict = Verdict::after(
+            allowed,
+            "export a period with allowed calls whose arguments exist, or use an older backup",
+        );
+        let advice = "investigate each violation; `tollbook audit recheck` lists them";
+        verdict.failed_times(totals.violating, "calls that should not have passed", advice);
+        for (reason, of) in totals.reasons.iter().filter(|(it, _)| !explained.contains(it)) {
+            let advice = if *reason == UncheckedReason::Erased {
+                "no record says that the missing keys were erased; use a copy that has them"
+                    .to_owned()
+            } else {
+                format!("some calls were not checked: {}", reason.explanation())
+            };
+            verdict.unchecked_times(of.calls, "calls that were not checked in full", &advice);
+        }
+        if self.may_lack_calls() {
+            let advice = "ask for an export from a running node";
+            verdict.unchecked("whether the newest calls are included", advice);
+        }
+        if self.may_lack_first_calls() {
+            verdict.unchecked("whether the oldest calls are included", "ask for a whole export");
+        }
+        verdict.join(of_log);
+        verdict
+    }
+
     #[must_use]
-    pub fn exit_code(&self) -> u8 {
-        match self.result() {
-            RecheckResult::Enforced => 0,
-            RecheckResult::Violated => 3,
-            RecheckResult::Incomplete => 4,
-            RecheckResult::Unverified => self.verification.exit_code(Strictness::Lenient),
+    pub fn result(&self) -> RecheckResult {
+        match self.assess().conclusion() {
+            _ if self.totals.is_none() => RecheckResult::Unverified,
+            Conclusion::Failed => RecheckResult::Violated,
+            Conclusion::Incomplete => RecheckResult::Incomplete,
+            Conclusion::Passed => RecheckResult::Enforced,
         }
     }
 
@@ -348,20 +418,23 @@ impl RecheckReport {
     /// The report as JSON, without the violations.
     #[must_use]
     pub fn to_json(&self) -> serde_json::Value {
-        let reasons = self.totals.iter().flat_map(|totals| &totals.reasons);
-        let reasons = reasons.map(|(reason, of)| {
+        let listed = |(reason, of): (&UncheckedReason, &UncheckedCalls)| {
             json!({
                 "reason": reason,
                 "explanation": reason.explanation(),
                 "calls": of.calls,
                 "first_call": of.first_call,
             })
-        });
+        };
+        let reasons = self.totals.iter().flat_map(|totals| &totals.reasons).map(listed);
+        let exclusions = self.totals.iter().flat_map(|totals| &totals.exclusions).map(listed);
         let verification = serde_json::from_str::<serde_json::Value>(&self.verification.to_json());
         json!({
             "result": self.word(),
             "calls": self.totals,
             "not_checked": reasons.collect::<Vec<_>>(),
+            "excluded": exclusions.collect::<Vec<_>>(),
+            "next_step": self.assess().next_step(),
             "out_of_scope": self.out_of_scope(),
             "verification": verification.ok(),
         })
@@ -372,9 +445,9 @@ impl fmt::Display for RecheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (word, log) = (self.word(), &self.verification);
         let Some(totals) = &self.totals else {
-            return writeln!(
+            return write!(
                 f,
-                "{log}{word}: the export failed verification, so no call was checked"
+                "{word}: the export failed verification, so no call was checked\n{log}"
             );
         };
         let calls = |count: u64| format!("{count} call{}", if count == 1 { "" } else { "s" });
@@ -391,9 +464,21 @@ impl fmt::Display for RecheckReport {
             )?,
             (0, 0) if totals.confirmed + totals.left_to_prompt == 0 => writeln!(
                 f,
-                "{word}: nothing was checked, because these records have no allowed call; export \
-                 another period, or use a backup from before the calls were pruned"
+                "{word}: nothing was checked, because these records have no allowed call that can \
+                 be checked"
             )?,
+            (0, 0) if log.has_unconfirmed_keys() => {
+                writeln!(
+                    f,
+                    "{word}: no violation found, but nothing shows who signed the records"
+                )?;
+            }
+            (0, 0) if totals.excluded > 0 => {
+                writeln!(
+                    f,
+                    "{word}: every allowed call that is not excluded complied with its policy"
+                )?;
+            }
             (0, 0) => writeln!(f, "{word}: every allowed call complied with its policy")?,
             (0, count) => writeln!(
                 f,
@@ -417,10 +502,13 @@ impl fmt::Display for RecheckReport {
         if totals.asked > 0 {
             writeln!(f, "sent for approval: {}", calls(totals.asked))?;
         }
-        for (reason, of) in &totals.reasons {
-            let first = of.first_call.as_ref().map(|call| format!(" (first: {call})"));
-            let (count, first) = (calls(of.calls), first.unwrap_or_default());
-            writeln!(f, "not checked: {count}{first}: {}", reason.explanation())?;
+        for (label, reasons) in [("excluded", &totals.exclusions), ("not checked", &totals.reasons)]
+        {
+            for (reason, of) in reasons {
+                let first = of.first_call.as_ref().map(|call| format!(" (first: {call})"));
+                let (count, first) = (calls(of.calls), first.unwrap_or_default());
+                writeln!(f, "{label}: {count}{first}: {}", reason.explanation())?;
+            }
         }
         if let Some(partial) = &log.partial {
             let (from, until) = (partial.selection.from, partial.selection.until);

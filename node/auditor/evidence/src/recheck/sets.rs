@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use tollbook_audit::actions::AdminAction;
 use tollbook_audit::commitment::{value_hash, value_key_id};
+use tollbook_audit::dir::LogOutline;
 use tollbook_audit::read::RecordKind;
-use tollbook_audit::report::Report;
 use tollbook_audit::{unhex, unhex_all};
 use tollbook_policy::{SetDefinition, ValueTest};
 
@@ -213,10 +213,10 @@ pub(super) struct SetSurvey {
 }
 
 impl SetSurvey {
-    pub(super) fn new(verification: &Report) -> Self {
+    pub(super) fn new(log: LogOutline) -> Self {
         let ledger = SetLedger {
-            complete_from: (verification.first_record == 0).then_some(0),
-            is_disabled: verification.partial.is_some(),
+            complete_from: (log.first_record == 0).then_some(0),
+            is_disabled: log.is_partial,
             ..SetLedger::default()
         };
         Self { ledger, ..Self::default() }

@@ -126,7 +126,7 @@ impl Site {
         let wanted = EvidenceQuery::new(Some("mine"), None, None).unwrap();
         let (node, out, options) = (self.path("node"), self.path("out"), VerifyOptions::default());
         let mut staged =
-            tollbook_report::stage_export(&node, &out, &wanted, &options, &mut |_| ())?;
+            tollbook_report::stage_export(&node, &out, &wanted, &options, &mut |_| (), &mut ())?;
         let totals = attach_payloads(&mut staged, &Recipients::parse(keys)?, |sink| {
             assert_eq!(sink.filter().grants, ["mine"]);
             let mut texts = lines.iter().map(|line| serde_json::to_vec(line).unwrap());

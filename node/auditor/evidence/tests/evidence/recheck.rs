@@ -157,7 +157,7 @@ impl Scenario {
     fn assert_finds(mut self, id: &str, kind: ViolationKind, reason: &str) {
         for grant in [None, Some(ANNA)] {
             let (report, found) = self.recheck(grant);
-            assert_eq!(report.exit_code(), 3, "{grant:?}: {report}");
+            assert_eq!(report.assess().exit_code(), 3, "{grant:?}: {report}");
             assert_eq!(
                 Vec::from_iter(found.iter().map(|one| (&*one.call, one.kind))),
                 [(id, kind)]
@@ -195,7 +195,11 @@ fn an_honest_log_is_confirmed_in_full() {
     s.run(call("refund", LARGE));
     let (report, found) = s.recheck(None);
     assert!(found.is_empty(), "{found:?}");
-    assert_eq!((report.result(), report.exit_code()), (RecheckResult::Enforced, 0), "{report}");
+    assert_eq!(
+        (report.result(), report.assess().exit_code()),
+        (RecheckResult::Enforced, 0),
+        "{report}"
+    );
     let totals = report.totals.unwrap();
     assert_eq!((totals.confirmed, totals.denied), (12, 2));
     // Anna's other grants could have added to her label counter.
@@ -278,7 +282,10 @@ fn a_shared_quota_needs_the_whole_export() {
     let id = s.run(TestCall { reservations, ..call("post", "{}") });
     assert_eq!(s.recheck(None).1[0].call, id);
     let (report, _) = s.recheck(Some(ANNA));
-    assert_eq!((report.exit_code(), reasons(&report)), (4, vec![UncheckedReason::SharedQuota]));
+    assert_eq!(
+        (report.assess().exit_code(), reasons(&report)),
+        (4, vec![UncheckedReason::SharedQuota])
+    );
 }
 
 #[test]
@@ -310,7 +317,7 @@ fn a_call_that_passed_a_lock_is_found() {
         // An export of one grant has no locks.
         let (report, found) = s.recheck(None);
         assert_eq!(
-            (report.exit_code(), &*found[0].call, found[0].kind),
+            (report.assess().exit_code(), &*found[0].call, found[0].kind),
             (3, &*id, ViolationKind::Lock)
         );
         assert!(found[0].reason.contains("0000002a"));
@@ -331,7 +338,7 @@ fn a_call_that_passed_a_lock_is_found() {
             );
         }
         s.run(call("browse", "{}"));
-        assert_eq!(s.recheck(None).0.exit_code(), 0, "{selector:?}");
+        assert_eq!(s.recheck(None).0.assess().exit_code(), 0, "{selector:?}");
     }
 }
 
@@ -377,7 +384,7 @@ fn a_log_without_an_allowed_call_is_not_called_enforced() {
     let mut s = Scenario::new();
     for _ in 0..2 {
         let (report, _) = s.recheck(None);
-        assert_eq!(report.exit_code(), 4);
+        assert_eq!(report.assess().exit_code(), 4);
         assert!(report.to_string().starts_with("incomplete: nothing was checked"), "{report}");
         s.log.intent(TestCall { is_denied: true, ..call("wipe", "{}") });
     }
@@ -446,7 +453,7 @@ fn unknown_arguments_are_never_reported_as_fine() {
     let export = s.export(None);
     let (report, found) = s.check(&export, false);
     assert!(found.is_empty());
-    assert_eq!(report.exit_code(), 4);
+    assert_eq!(report.assess().exit_code(), 4);
     assert_eq!(reasons(&report), [UncheckedReason::NotCaptured, UncheckedReason::NotExported]);
     assert_eq!(report.totals.unwrap().confirmed, 1);
 }
@@ -460,7 +467,10 @@ fn harmless_arguments_cannot_be_swapped_in() {
     let name = "payloads.jsonl.age";
     fs::copy(other.join(name), export.join(name)).unwrap();
     let (report, _) = innocent.check(&export, true);
-    assert_eq!((report.exit_code(), reasons(&report)), (4, vec![UncheckedReason::PayloadMismatch]));
+    assert_eq!(
+        (report.assess().exit_code(), reasons(&report)),
+        (4, vec![UncheckedReason::PayloadMismatch])
+    );
 }
 
 #[test]
@@ -475,7 +485,7 @@ fn no_call_of_a_tampered_export_is_checked() {
     fs::remove_file(&segment).unwrap();
     fs::File::create(&segment).unwrap().write_all(&bytes).unwrap();
     let (report, _) = s.check(&export, true);
-    assert_eq!((report.result(), report.exit_code()), (RecheckResult::Unverified, 3));
+    assert_eq!((report.result(), report.assess().exit_code()), (RecheckResult::Unverified, 3));
 }
 
 #[test]
@@ -489,7 +499,7 @@ fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
     s.run(TestCall { payload: TestPayload::Uncaptured, ..call("send", "{}") });
     let (report, found) = s.recheck(Some(ANNA));
     assert!(found.is_empty(), "{found:?}");
-    assert_eq!(report.exit_code(), 0, "{report}");
+    assert_eq!(report.assess().exit_code(), 0, "{report}");
     let edge = "out of scope: calls at or after 2026-05-28T00:02:01";
     assert!(report.to_string().contains(edge), "{report}");
     assert_eq!(report.totals.unwrap().confirmed, 1);
@@ -502,7 +512,7 @@ fn a_partial_export_that_may_lack_its_last_calls_is_incomplete() {
     assert_eq!(s.recheck(None).0.result(), RecheckResult::Enforced);
     // No census says how many records the grant has.
     let (report, _) = s.recheck(Some(ANNA));
-    assert_eq!((report.exit_code(), reasons(&report)), (4, Vec::new()));
+    assert_eq!((report.assess().exit_code(), reasons(&report)), (4, Vec::new()));
     let first_line = "incomplete: no violation found, but nothing proves that the newest calls";
     assert!(report.to_string().starts_with(first_line), "{report}");
 }
@@ -553,7 +563,7 @@ fn a_partial_export_whose_start_is_not_proven_is_incomplete() {
         for run in partial.grants.values_mut() {
             (run.is_start_pruned, run.is_end_proven) = (is_start_pruned, true);
         }
-        assert_eq!(report.exit_code(), exit_code, "{report}");
+        assert_eq!(report.assess().exit_code(), exit_code, "{report}");
     }
     assert!(report.to_string().contains("oldest remaining calls"));
 }

@@ -32,8 +32,7 @@ impl CallFiles {
                 dir.display()
             )));
         }
-        let cache = cache_of(dir).filter(|_| !folder.is_temporary());
-        let log = CallLog::open(dir, cache).map_err(search_failure)?;
+        let log = summarised(&folder)?;
         Ok(Self { log, folder })
     }
 
@@ -59,6 +58,12 @@ impl CallFiles {
     }
 }
 
+/// Opens a log with the summaries that earlier searches of this user have left.
+pub(crate) fn summarised(folder: &OpenedLog) -> Result<CallLog, CommandFailure> {
+    let cache = if folder.is_temporary() { None } else { cache_of(folder.path()) };
+    CallLog::open(folder.path(), cache).map_err(search_failure)
+}
+
 /// Whether `dir` has the segments of an audit log.
 pub fn has_log(dir: &Path) -> bool {
     log_dir(dir).join(layout::SEGMENTS).is_dir()
@@ -79,8 +84,9 @@ pub fn search_failure(error: CallsError) -> CommandFailure {
     match error {
         CallsError::Query(text) => CommandFailure::usage(&text),
         CallsError::Output(error) => CommandFailure::Stdout(error),
-        CallsError::Archive(_) | CallsError::Damaged { .. } | CallsError::File { .. } => {
-            CommandFailure::of_search(Exit::Inconclusive, error)
-        }
+        CallsError::Archive(_)
+        | CallsError::Damaged { .. }
+        | CallsError::File { .. }
+        | CallsError::History(_) => CommandFailure::of_search(Exit::Inconclusive, error),
     }
 }

@@ -14,11 +14,12 @@ const POLICY: &str = r#"{"version": "1", "default": "deny", "sets": {"payees": {
     {"path": "args.to", "op": "not_known", "value": ["payees"]}]}]}}}"#;
 
 impl Archiving {
-    /// The numbers of confirmed, violating and unchecked calls.
+    /// The numbers of confirmed, violating and unchecked or excluded calls.
     pub(super) fn recheck(&self, words: &str) -> Value {
         let (_, shown) = self.run(&format!("audit recheck {words} --output json"));
         let report: Value = shown.lines().next().unwrap().parse().expect(&shown);
-        json!(["confirmed", "violating", "unchecked"].map(|name| &report["calls"][name]))
+        let count = |name: &str| report["calls"][name].as_u64().unwrap();
+        json!([count("confirmed"), count("violating"), count("unchecked") + count("excluded")])
     }
 }
 

@@ -15,7 +15,7 @@ const RECOVERY_KEY: &str = "tbr_e0WNdhIeB4FH_bBVMsebjymQcyminYlI8p8UXXaqU6xOi096
 
 #[test]
 fn its_changes_are_rebuilt_or_else_listed_and_locked() {
-    assert_eq!(code(&run(&["archive", "verify", "--url", ARCHIVE])), 0);
+    assert_eq!(code(&run(&["archive", "verify", "--url", ARCHIVE, "--trust-included"])), 0);
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("recovery.key");
     let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&key);

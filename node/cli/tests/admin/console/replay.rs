@@ -21,8 +21,12 @@ fn draft(fixture: &ClusterFixture, rules: &Value) -> String {
 
 /// Counts the calls that would now be denied, would now be allowed, or are inconclusive.
 fn run_replay(fixture: &ClusterFixture, rules: &Value) -> [u64; 3] {
-    let found = fixture.json(&format!("policy rehearse s {}", draft(fixture, rules)));
-    ["denied", "passed", "unknown"].map(|result| found[result]["count"].as_u64().unwrap())
+    let file = draft(fixture, rules);
+    let output = fixture.nodes[0].run(&["policy", "replay", "s", &file, "--output", "json"]);
+    let found: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let count = |result: &str| found[result]["count"].as_u64().unwrap();
+    assert_eq!(output.status.code(), Some(if count("unknown") > 0 { 4 } else { 0 }), "{output:?}");
+    ["denied", "passed", "unknown"].map(count)
 }
 
 #[test]

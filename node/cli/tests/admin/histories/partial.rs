@@ -25,7 +25,7 @@ impl Stranger<'_> {
     }
 
     /// SCIM sends the user, the groups and the memberships, in an order that is possible.
-    pub(super) fn is_synchronized(mut self, seed: StepSeed) -> Option<Violation> {
+    pub(super) fn synchronize(mut self, seed: StepSeed) -> Option<Violation> {
         // A group is created at its first step, and gets its member at the second.
         let steps = ["user", "Contractors", "Staff", "Contractors", "Staff"];
         let mut places = [0, 1, 2, 3, 4];

@@ -468,7 +468,7 @@ impl History {
         let name = format!("stranger-{}", self.named);
         let stranger = Stranger { cluster: &mut self.cluster, inventory: &self.inventory, name };
         let found = match action {
-            "synchronize" => stranger.is_synchronized(seed),
+            "synchronize" => stranger.synchronize(seed),
             _ => stranger.signs_in_without_claim(),
         };
         found.into_iter().for_each(|violation| self.report_at("USER sign-in", violation));

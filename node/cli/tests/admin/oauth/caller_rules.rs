@@ -57,7 +57,7 @@ fn a_decision_follows_the_caller_and_is_repeated_offline_until_its_claims_are_er
     fixture.admin(&["audit", "erase", "--user", "ann", "--from", "2020-01-01"]);
     let report = fixture.recheck("after");
     assert_eq!(report["calls"]["confirmed"], 0, "{report}");
-    assert_eq!(report["not_checked"][0]["reason"], "claims_erased", "{report}");
+    assert_eq!(report["excluded"][0]["reason"], "claims_erased", "{report}");
     fixture.provider.state().secrets.push(REGION.to_owned());
     fixture.finish(&[]);
 }

@@ -247,7 +247,8 @@ impl SsoFixture {
         let payloads = format!("--payloads --recipient {RECIPIENT} --token-file {home}/ida");
         let exported = run(&format!("audit export {home}/n0 {home}/{name} {payloads}"));
         assert!(exported.status.success(), "{exported:?}");
-        let report = run(&format!("audit recheck {home}/{name} -i {home}/key --output json"));
+        let keys = format!("-i {home}/key --trust-included");
+        let report = run(&format!("audit recheck {home}/{name} {keys} --output json"));
         serde_json::from_slice(&report.stdout).unwrap()
     }
 
@@ -258,6 +259,7 @@ impl SsoFixture {
         self.admin(&[
             "backup",
             "verify",
+            "--trust-included",
             self.nodes[0].dir.with_extension("backup").to_str().unwrap(),
         ]);
         self.nodes.clear();

@@ -46,10 +46,14 @@ fn only_a_payment_that_is_shown_as_not_run_can_be_repeated() {
     });
     let backup = fixture.home.path().join("backup");
     assert_has(&recheck(&fixture.nodes[0], &backup), "9 confirmed");
-    let report = fixture.run(&format!("audit report {}", backup.display()), 0);
+    let report =
+        fixture.run(&format!("audit report {} --trust-included --no-recheck", backup.display()), 0);
     assert_has(&report, "may_have_run: 4");
     assert_eq!(report.matches("; did not run;").count(), 2, "{report}");
-    let only = format!("audit report {} --execution did_not_run", backup.display());
+    let only = format!(
+        "audit report {} --trust-included --no-recheck --execution did_not_run",
+        backup.display()
+    );
     assert_has(&fixture.run(&only, 0), "only the calls that did not run are listed");
     let rows = fixture.run(&format!("{only} --format csv"), 0);
     assert_eq!(rows.matches("did_not_run").count(), 2, "{rows}");

@@ -1,20 +1,68 @@
-//! Responses in JSON Lines, which are read as they arrive.
+//! Long responses, which are read as they arrive: bytes, or JSON Lines.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
+use http_body_util::BodyExt as _;
 use serde::Serialize;
+use tokio::time::timeout;
 use url::Url;
 
 use tollbook_audit::limits::PAYLOAD_BYTES_MAX;
 
-use super::{AdminClient, ClientError};
+use super::{ANSWER_WITHIN, AdminClient, ClientError, within};
 
+/// How long a node may prepare a response that it has announced.
+const PREPARED_WITHIN: Duration = Duration::from_mins(10);
+/// A process that was suspended has not looked at its socket when its timer fires.
+const SECOND_LOOK: Duration = Duration::from_secs(1);
 /// One record is at most 32 KiB.
 const RECORD_LINE_BYTES_MAX: usize = 64 << 10;
 /// Fits a call's arguments and its result, each of which at most doubles as a JSON string.
 const PAYLOAD_LINE_BYTES_MAX: usize = 4 * PAYLOAD_BYTES_MAX + RECORD_LINE_BYTES_MAX;
 
 impl AdminClient {
+    /// Streams the response body to `piece`, until the body ends or `piece` fails.
+    pub fn bytes<E: From<ClientError>>(
+        &self,
+        path: &[&str],
+        piece: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.pieces(&self.url(path), (Method::GET, Bytes::new()), piece)
+    }
+
+    /// Gives up after a minute of silence.
+    fn pieces<E: From<ClientError>>(
+        &self,
+        url: &Url,
+        (method, body): (Method, Bytes),
+        mut piece: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.runtime.block_on(async {
+            let head = self.answer(method, url, None, body);
+            let mut response = within(ANSWER_WITHIN, url, head).await?;
+            let is_preparing = response.headers().contains_key(tollbook_api::PREPARING_HEADER);
+            let mut patience = if is_preparing { PREPARED_WITHIN } else { ANSWER_WITHIN };
+            loop {
+                let mut next = timeout(patience, response.body_mut().frame()).await;
+                if next.is_err() {
+                    next = timeout(SECOND_LOOK, response.body_mut().frame()).await;
+                }
+                let Some(frame) = next.map_err(|_| ClientError::Silent { url: url.clone() })?
+                else {
+                    return Ok(());
+                };
+                let frame =
+                    frame.map_err(|source| ClientError::Broken { url: url.clone(), source })?;
+                if let Ok(data) = frame.into_data() {
+                    piece(&data)?;
+                }
+                patience = ANSWER_WITHIN;
+            }
+        })
+    }
+
     /// Gives each line of the response to `line`, until there are no more or `line` fails.
     pub fn lines<E: From<ClientError>>(
         &self,
@@ -56,7 +104,10 @@ impl AdminClient {
             for part in data.split_inclusive(|byte| *byte == b'\n') {
                 pending.extend_from_slice(part);
                 if let Some(whole) = pending.strip_suffix(b"\n") {
-                    line(whole)?;
+                    match progress_in(whole) {
+                        Some(index) => (self.progress)(index),
+                        None => line(whole)?,
+                    }
                     pending.clear();
                 } else if pending.len() > bytes_max {
                     return Err(unfinished().into());
@@ -67,4 +118,9 @@ impl AdminClient {
         // An unterminated line means that the response was cut off.
         if pending.is_empty() { Ok(()) } else { Err(unfinished().into()) }
     }
+}
+
+fn progress_in(line: &[u8]) -> Option<u64> {
+    let digits = line.strip_prefix(b"{\"progress\":")?.strip_suffix(b"}")?;
+    str::from_utf8(digits).ok()?.parse().ok()
 }

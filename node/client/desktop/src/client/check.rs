@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use tollbook_api::{Finding, Severity};
 use tollbook_audit::platform::UnixStatus;
+use tollbook_audit::verdict::Verdict;
 use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Secret};
 use tollbook_authoring::library::LibraryEntry;
 use tollbook_base::text::plural;
@@ -145,13 +146,6 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Des
         Some(root) => managed_rows(asked, root),
         None => user_rows(asked)?,
     };
-    let printed = match form {
-        OutputForm::Sarif => out::json(&sarif_log(&rows)),
-        OutputForm::Json | OutputForm::Jsonl => {
-            out::list(form.plain()?, &rows, &[], |_| Vec::new())
-        }
-        OutputForm::Table => rows.iter().try_for_each(|row| out::line(&line(row))),
-    };
     let unreadable = rows.iter().filter(|row| row.code == UNREADABLE.0).count();
     let errors = rows.iter().filter(|row| row.severity == Severity::Error).count();
     let (severe, warnings) = (errors - unreadable, rows.len() - errors);
@@ -161,12 +155,27 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Des
         plural(severe, "severe finding"),
         plural(warnings, "warning")
     ));
-    let exit = match (severe > 0 || (asked.deny_warnings && warnings > 0), unreadable) {
-        (true, _) => Exit::Negative,
-        (false, 0) => Exit::Done,
-        (false, _) => Exit::Inconclusive,
+    let printed = match form {
+        OutputForm::Sarif => out::json(&sarif_log(&rows)),
+        OutputForm::Json | OutputForm::Jsonl => {
+            out::list(form.plain()?, &rows, &[], |_| Vec::new())
+        }
+        OutputForm::Table => rows.iter().try_for_each(|row| out::line(&line(row))),
     };
-    Ok(out::verdict(exit, printed)?)
+    // A folder that was searched and has no client's file is clean, as most repositories are.
+    let folders = asked.paths.iter().filter(|path| path.is_dir()).count();
+    let advice = "no client's file was found; name the files or their folder";
+    let mut verdict = Verdict::after(files + folders, advice);
+    verdict.failed_times(severe, "severe findings", "resolve the errors above");
+    if asked.deny_warnings {
+        verdict.failed_times(warnings, "warnings", "resolve the warnings above");
+    }
+    verdict.unchecked_times(
+        unreadable,
+        "unreadable files",
+        "repair those files, or check them by hand",
+    );
+    Ok(out::verdict(&verdict, printed)?)
 }
 
 fn has_extension(path: &Path, wanted: &[&str]) -> bool {

@@ -218,6 +218,9 @@ impl Policies {
         calls: &[&Call],
         within: Duration,
     ) -> Result<BatchDecision, Refusal> {
+        if self.costly.is_crowded_by(grant.party) {
+            return Err(Refusal::Busy);
+        }
         let active_policy = self.active_policy(grant).await?;
         let policy = active_policy.as_ref();
         let shadow = match policy.and_then(|active| Some((active, self.shadow_of(grant)?))) {

@@ -49,7 +49,7 @@ use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::locks::LockWatch;
-use crate::outage_check::note_unsent;
+use crate::outage_check::{note_unauthorized, note_unsent};
 use crate::pinned_content::PinnedContent;
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::ResumableReader;
@@ -279,10 +279,12 @@ impl<'a> Exchange<'a> {
         if let Some(refusal) = call.unsendable.take() {
             let cause = if let Refusal::Stdio(refusal) = &*refusal {
                 refusal.cause()
+            } else if let Refusal::UpstreamRefused { status } = *refusal {
+                OutcomeCause::Http(status)
             } else {
                 OutcomeCause::NoSession
             };
-            let is_reachable = cause == OutcomeCause::StateLost;
+            let is_reachable = matches!(cause, OutcomeCause::StateLost | OutcomeCause::Http(_));
             let status = if is_reachable { Status::NotSent } else { Status::UpstreamDown };
             return Err(ClassifiedResponse::unsent(status, cause, *refusal));
         }
@@ -352,8 +354,12 @@ impl<'a> Exchange<'a> {
             self.attempt(&route, outgoing, send_by, None).await
         };
         let (parts, body) = response?.into_parts();
-        self.gateway.ledger.outages.succeed(self.grant.server);
         let status = parts.status;
+        if status != StatusCode::UNAUTHORIZED {
+            self.gateway.ledger.outages.succeed(self.grant.server);
+        } else if !is_get {
+            note_unauthorized(self.gateway, self.grant);
+        }
         // For a GET, the client is told only that the stream did not open.
         if let Some(fault) = self.refused(&parts, &route)
             && !is_get

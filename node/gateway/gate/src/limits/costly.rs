@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ use crate::limits::shares::Party;
 pub(crate) const INLINE_COST_MAX: Duration = Duration::from_millis(2);
 /// A user has one turn for each core. This many users can have all of theirs at once.
 const BUSY_USERS_MAX: usize = 8;
+/// While results of this size wait for their turns, their users get no further calls.
+const WAITING_BYTES_MAX: usize = 256 << 20;
 
 /// The estimated time to evaluate a call, if all calls of its batch are like it. They are evaluated
 /// without a pause between them.
@@ -38,6 +41,19 @@ pub(crate) struct CostlyWork {
     cores: usize,
     all: Arc<Semaphore>,
     of_user: Mutex<HashMap<Party, Weak<Semaphore>>>,
+    waiting_bytes: AtomicUsize,
+}
+
+/// Counts a result while it waits.
+struct WaitingResult<'w> {
+    all: &'w AtomicUsize,
+    bytes: usize,
+}
+
+impl Drop for WaitingResult<'_> {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// The right to run one piece of work. Cheap work holds no permit.
@@ -48,7 +64,7 @@ impl CostlyWork {
     pub(crate) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let all = Arc::new(Semaphore::new(cores * BUSY_USERS_MAX));
-        Self { cores, all, of_user: Mutex::default() }
+        Self { cores, all, of_user: Mutex::default(), waiting_bytes: AtomicUsize::new(0) }
     }
 
     /// Waits for a turn, if work of this estimated cost needs one. `None` after `within`.
@@ -67,8 +83,16 @@ impl CostlyWork {
     }
 
     /// Waits for a turn for as long as it takes. A call that has run cannot be rejected any more.
-    pub(crate) async fn turn_for_result(&self, user: Party) -> WorkTurn {
+    pub(crate) async fn turn_for_result(&self, user: Party, bytes: usize) -> WorkTurn {
+        self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let _waiting = WaitingResult { all: &self.waiting_bytes, bytes };
         WorkTurn(self.permits(user).await)
+    }
+
+    /// Whether the waiting results have used up their memory, and this user has work among them.
+    pub(crate) fn is_crowded_by(&self, user: Party) -> bool {
+        self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX
+            && self.of_user.lock().get(&user).is_some_and(|turns| turns.strong_count() > 0)
     }
 
     async fn permits(&self, user: Party) -> Option<[OwnedSemaphorePermit; 2]> {
@@ -115,5 +139,22 @@ mod tests {
         assert!(turn(1, INLINE_COST_MAX).await.is_some());
         held.pop();
         assert!(turn(1, Duration::MAX).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn results_that_fill_their_memory_stop_only_their_own_users_calls_while_they_wait() {
+        let work = CostlyWork::new();
+        let [busy, other] = [1, 2].map(|id| Party::User(UserId(id)));
+        let mut held = Vec::new();
+        for _ in 0..work.cores {
+            held.push(work.turn_for_result(busy, WAITING_BYTES_MAX).await);
+        }
+        assert!(!work.is_crowded_by(busy));
+        let mut waiting = Box::pin(work.turn_for_result(busy, WAITING_BYTES_MAX));
+        tokio::time::timeout(Duration::ZERO, &mut waiting).await.unwrap_err();
+        assert!(work.is_crowded_by(busy) && !work.is_crowded_by(other));
+        drop(waiting);
+        assert!(!work.is_crowded_by(busy));
+        drop(held);
     }
 }

@@ -44,6 +44,19 @@ impl<'s> CallOrChange<'s> {
         }
     }
 
+    fn is_listed(
+        self,
+        state: &ClusterState,
+        now: Micros,
+        team: Option<&str>,
+        asked: &QueueParams,
+    ) -> bool {
+        let (until, id) = self.key();
+        now < until
+            && (team.is_none() || state.team_of_request(id) == team)
+            && self.is_wanted(state, asked)
+    }
+
     fn is_wanted(self, state: &ClusterState, asked: &QueueParams) -> bool {
         let status = match self {
             Self::Call(call) if call.is_in_use() => return false,
@@ -84,12 +97,7 @@ fn queue(
     let team = context.replica.team();
     // A request's rules and approvers may be central, so a team's view cannot describe it.
     let state = &context.replica.whole().read(ClusterState::clone);
-    let is_listed = |request: &CallOrChange<'_>| {
-        let (until, id) = request.key();
-        now < until
-            && (team.is_none() || state.team_of_request(id) == team)
-            && request.is_wanted(state, asked)
-    };
+    let is_listed = |request: &CallOrChange<'_>| request.is_listed(state, now, team, asked);
     let mut list = asked.page.list(
         by_expiry(state, Micros(until), id).filter(is_listed),
         |request| {
@@ -119,4 +127,16 @@ fn by_expiry<'s>(
         let call = calls.next_if(|call| changes.peek().is_none_or(|next| call.key() < next.key()));
         call.or_else(|| changes.next())
     })
+}
+
+/// The number of pending requests that the caller may see, and when the first expires.
+pub(crate) fn pending(context: &AdminContext) -> Option<(usize, Micros)> {
+    let now = respond::now(context);
+    let team = context.replica.team();
+    let asked = QueueParams { pending: true, ..QueueParams::default() };
+    let state = &context.replica.whole().read(ClusterState::clone);
+    let mut expiries = by_expiry(state, now, "")
+        .filter(|request| request.is_listed(state, now, team, &asked))
+        .map(|request| request.key().0);
+    expiries.next().map(|first| (1 + expiries.count(), first))
 }

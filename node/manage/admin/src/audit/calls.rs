@@ -1,17 +1,12 @@
 //! `/api/v1/audit/calls` and `/api/v1/audit/payloads`: streams calls, and their decrypted arguments
 //! and results, as JSON Lines. No payload is sent before the record of that access is committed.
 
-use std::io;
+use std::io::Write as _;
 use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
 use axum::extract::{Extension, State};
-use axum::response::{IntoResponse, Response};
-use futures_util::stream;
-use http::header::{CONTENT_TYPE, HeaderValue};
-use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio_util::sync::CancellationToken;
+use axum::response::Response;
+use http::HeaderMap;
 use url::form_urlencoded;
 
 use tollbook_audit::Head;
@@ -23,6 +18,8 @@ use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, State as ClusterState};
 use tollbook_upstream::with_causes;
 
+use super::readers::OpenRead;
+use super::streaming::{self, Heartbeat};
 use super::{evidence, log_search, records};
 use crate::AdminContext;
 use crate::web::guard::{self, Actor};
@@ -35,10 +32,6 @@ const READ_PAYLOADS: &str = "read_payloads";
 const PAYLOAD_GRANTS_MAX: usize = 8192;
 /// The number of grant IDs that fit into one access record, together with a time range.
 const GRANTS_PER_RECORD: usize = 40;
-/// Target size of a response chunk.
-const CHUNK_BYTES: usize = 64 << 10;
-/// Chunks that are buffered for a slow client.
-const CHUNKS_WAITING: usize = 2;
 
 pub(crate) async fn search(
     State(context): State<Arc<AdminContext>>,
@@ -49,21 +42,22 @@ pub(crate) async fn search(
     if query.reads_payloads() {
         guard::require(&context, staff.as_ref(), Permission::ReadPayloads)?;
     }
-    let permit = admit(&context, &admin, std::slice::from_ref(&query)).await?;
+    let read = admit(&context, &admin, std::slice::from_ref(&query)).await?;
     context.replica.read(|state| add_parts(state, &mut query.filter, true));
     let mut log = open(&context, &mut query.filter).await?;
     let mut source = query.reads_payloads().then(|| reader(&context));
-    Ok(streamed(&context, permit, move |lines| {
+    let audit_log = Arc::clone(&context.audit_log);
+    Ok(streaming::lines(&context, read, Heartbeat::Line, move |lines| {
         let source = source.as_mut().map(|source| source as _);
         let searched = calls::search(&mut log, &query, source, &mut |line| {
             lines.push(&line)?;
-            if matches!(line, CallLine::Progress(_)) {
-                lines.flush()?;
+            if let CallLine::Progress(index) = line {
+                lines.reach(index)?;
             }
             Ok(())
         });
         searched.or_else(|error| {
-            log_failure(&error);
+            streaming::note_failure(&audit_log, &error);
             let last = CallLine::Error(with_causes(&error));
             lines.push(&last).map_err(CallsError::Output)
         })
@@ -73,6 +67,7 @@ pub(crate) async fn search(
 pub(crate) async fn payloads(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    headers: HeaderMap,
     JsonBody(mut filter): JsonBody<CallFilter>,
 ) -> Result<Response, AdminApiError> {
     // Unlike a search, this response has no final line that could report missing records.
@@ -88,11 +83,11 @@ pub(crate) async fn payloads(
             ),
         });
     }
-    let permit = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
+    let read = admit(&context, &admin, &split_by_grants(filter.clone())).await?;
     context.replica.read(|state| add_parts(state, &mut filter, false));
     let mut log = open(&context, &mut filter).await?;
     let mut source = reader(&context).with_value_keys();
-    Ok(streamed(&context, permit, move |lines| {
+    Ok(streaming::lines(&context, read, Heartbeat::asked_in(&headers), move |lines| {
         calls::payloads(&mut log, &filter, &mut source, &mut |line| match line {
             Some(line) => lines.push(&line),
             None => lines.flush(),
@@ -130,12 +125,11 @@ async fn admit(
     context: &AdminContext,
     admin: &Actor,
     queries: &[CallQuery],
-) -> Result<OwnedSemaphorePermit, AdminApiError> {
+) -> Result<OpenRead, AdminApiError> {
     let invalid = |reason: String| AdminApiError::Query { reason };
     let checked = queries.iter().try_for_each(CallQuery::check);
     checked.map_err(|error| invalid(error.to_string()))?;
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let read = context.readers.open(&admin.0)?;
     for query in queries {
         let terms =
             form_urlencoded::Serializer::new(String::new()).extend_pairs(query.terms()).finish();
@@ -150,7 +144,7 @@ async fn admit(
             )));
         }
     }
-    Ok(permit)
+    Ok(read)
 }
 
 /// Extends the filter so that a grant's ID also matches the grant's further servers, as its name
@@ -174,78 +168,6 @@ async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog
     filter.until_index = [size, filter.until_index].into_iter().flatten().min();
     filter.selected_user = log_search::select_user(context, filter.user.as_deref()).await?;
     log_search::open(context).await
-}
-
-/// Collects lines into chunks for the response's body.
-pub(super) struct LineSender {
-    chunk: Vec<u8>,
-    chunks: mpsc::Sender<io::Result<Bytes>>,
-    stopping: CancellationToken,
-}
-
-impl LineSender {
-    /// Sends a record as `/audit/records` does.
-    pub(super) fn push_record(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
-        records::push_line(index, record, &mut self.chunk);
-        if self.chunk.len() >= CHUNK_BYTES { self.flush() } else { Ok(()) }
-    }
-
-    fn push(&mut self, line: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(&mut self.chunk, line)?;
-        self.chunk.push(b'\n');
-        if self.chunk.len() >= CHUNK_BYTES {
-            self.flush()?;
-        }
-        Ok(())
-    }
-
-    /// Fails if the client has gone or the node is stopping, which ends the search.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
-        let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
-        if self.chunks.is_closed() || self.stopping.is_cancelled() {
-            return Err(gone());
-        }
-        if self.chunk.is_empty() {
-            return Ok(());
-        }
-        let chunk = std::mem::take(&mut self.chunk).into();
-        self.chunks.blocking_send(Ok(chunk)).map_err(|_| gone())
-    }
-}
-
-/// Runs `work` on a blocking thread and streams its lines. On failure the body is aborted, so that
-/// the client does not mistake a partial response for a complete one.
-pub(super) fn streamed(
-    context: &AdminContext,
-    permit: OwnedSemaphorePermit,
-    work: impl FnOnce(&mut LineSender) -> Result<(), CallsError> + Send + 'static,
-) -> Response {
-    let (chunks, received) = mpsc::channel(CHUNKS_WAITING);
-    let mut lines =
-        LineSender { chunk: Vec::new(), chunks, stopping: context.gateway.health.stopping.clone() };
-    let worker = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        work(&mut lines).inspect_err(log_failure).is_ok() && lines.flush().is_ok()
-    });
-    let body = stream::unfold(Some((received, worker)), |running| async move {
-        let (mut received, worker) = running?;
-        if let Some(chunk) = received.recv().await {
-            return Some((chunk, Some((received, worker))));
-        }
-        let has_failed = !worker.await.unwrap_or(false);
-        has_failed.then(|| (Err(io::Error::other("the search failed")), None))
-    });
-    let mut response = Body::from_stream(body).into_response();
-    let kind = HeaderValue::from_static("application/x-ndjson");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
-    response
-}
-
-fn log_failure(error: &CallsError) {
-    if !matches!(error, CallsError::Output(_)) {
-        let error = error as &dyn std::error::Error;
-        tracing::error!(error, "a search of the audit log failed");
-    }
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub(crate) async fn counts(
 }
 
 /// Whether counted calls are a team's. A server's name may have been that of another team's server.
-fn is_in_view(view: &ClusterState, start: u64, key: &CountKey) -> bool {
+pub(crate) fn is_in_view(view: &ClusterState, start: u64, key: &CountKey) -> bool {
     view.server_by_name(&key.server).is_some_and(|server| {
         match key.grant_id.as_bytes().try_into() {
             Ok(id) => view.grant(&GrantId(id)).is_some(),

@@ -1,36 +1,28 @@
-//! Serves the audit log's files (for verification in the browser), inclusion proofs and the audit
-//! report.
+//! Serves the audit log's files (for verification in the browser) and inclusion proofs.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path as FilePath;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{Extension, Path, RawQuery, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream;
-use http::header::{CONTENT_DISPOSITION, CONTENT_RANGE, CONTENT_TYPE, RANGE};
+use http::header::{CONTENT_RANGE, RANGE};
 use http::{HeaderMap, StatusCode};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use tokio::sync::OwnedSemaphorePermit;
 
 use tollbook_api::{AuditLogFile, AuditLogFiles};
 use tollbook_audit::dir::LogFolder;
 use tollbook_audit::{dir, layout};
-use tollbook_control::background;
 use tollbook_evidence::calls::evicted::EvictionError;
-use tollbook_evidence::recheck;
 
 use super::records::record_read_access;
 use crate::AdminContext;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
-use crate::web::respond::{self, QueryParams, blocking, unreadable, unreadable_log};
+use crate::web::respond::{self, blocking, unreadable, unreadable_log};
 
 /// The files and folders of the log directory that are served.
 const SERVED: [&str; 4] =
@@ -41,21 +33,19 @@ const NOTED_FOR: Duration = Duration::from_mins(10);
 /// The delay before retrying an access record that was not committed.
 const NOTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-fn place(context: &AdminContext) -> Result<OwnedSemaphorePermit, AdminApiError> {
-    Arc::clone(&context.readers).try_acquire_owned().map_err(|_| AdminApiError::ReadersBusy)
-}
-
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
+    Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
     if !context.audit_log.cluster.reach().borrow().whole {
         return Err(AdminApiError::AuditLogPartial);
     }
-    let permit = place(&context)?;
+    let read = context.readers.open(&admin.0)?;
+    let turn = read.turn().await;
     let files = blocking(move || {
-        let (_permit, dir) = (permit, &context.identity.dir);
+        let _held = (read, turn);
         io::Result::Ok(AuditLogFiles {
-            trust: fs::read_to_string(dir.trust_policy())?,
+            trust: fs::read_to_string(context.identity.dir.trust_policy())?,
             files: files_of(&context.audit_log.whole_log())?,
         })
     });
@@ -210,10 +200,12 @@ pub(crate) async fn proof(
     Extension(admin): Extension<Actor>,
     Path(index): Path<String>,
 ) -> Result<String, AdminApiError> {
-    let (index, _permit) =
-        (index.parse().map_err(|_| AdminApiError::PathUnknown)?, place(&context)?);
+    let index = index.parse().map_err(|_| AdminApiError::PathUnknown)?;
+    let read = context.readers.open(&admin.0)?;
     record_read_access(&context, &admin, format!("proof={index}")).await;
+    let turn = read.turn().await;
     let proof = blocking(move || {
+        let _held = (read, turn);
         dir::prove(context.audit_log.whole_log(), &dir::RecordToProve::Index(index))
     });
     match proof.await? {
@@ -221,65 +213,4 @@ pub(crate) async fn proof(
         Err(error) if EvictionError::behind(&error).is_some() => Err(unreadable_log(&error)),
         Err(error) => Err(AdminApiError::NoProof(error)),
     }
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(rename = "ReportWanted")]
-pub(crate) struct ReportParams {
-    grant: Option<String>,
-    from: Option<String>,
-    to: Option<String>,
-    /// Lists only these calls: `ran`, `did_not_run` or `may_have_run`.
-    execution: Option<String>,
-    format: Option<String>,
-}
-
-/// Verifies the whole audit log, then streams the report as it is generated.
-pub(crate) async fn report(
-    State(context): State<Arc<AdminContext>>,
-    Extension(admin): Extension<Actor>,
-    RawQuery(query): RawQuery,
-    QueryParams(asked): QueryParams<ReportParams>,
-) -> Result<Response, AdminApiError> {
-    let wrong = |reason: &dyn ToString| AdminApiError::Query { reason: reason.to_string() };
-    let wanted = tollbook_report::EvidenceQuery::new(
-        asked.grant.as_deref(),
-        asked.from.as_deref(),
-        asked.to.as_deref(),
-    )
-    .and_then(|wanted| wanted.of_execution(asked.execution.as_deref()))
-    .map_err(|error| wrong(&error))?;
-    let format = tollbook_report::Format::parse(asked.format.as_deref().unwrap_or("html"))
-        .ok_or_else(|| wrong(&"`format` must be html, csv, json or text"))?;
-    let (permit, root) = (place(&context)?, context.audit_log.whole_log());
-    record_read_access(&context, &admin, format!("report&{}", query.unwrap_or_default())).await;
-    let verified = background::run("report", move || {
-        let mut found = tollbook_report::report(&root, &wanted, &dir::VerifyOptions::default());
-        // After a failure, the report says that the decisions were not rechecked.
-        found.recheck = recheck::summary(&root, found.verification(), None).unwrap_or_default();
-        (found, permit)
-    });
-    let ((found, permit), (reader, mut writer)) =
-        (verified.await.map_err(unreadable)?, io::pipe().map_err(unreadable)?);
-    let written = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        found.write(format, &mut writer)
-    });
-    let pieces = stream::try_unfold((reader, written), async |(mut reader, written)| {
-        let read = tokio::task::spawn_blocking(move || {
-            let mut piece = Vec::new();
-            reader.by_ref().take(64 << 10).read_to_end(&mut piece).map(|_| (piece, reader))
-        });
-        match read.await?? {
-            (piece, _) if piece.is_empty() => written.await?.map(|()| None),
-            (piece, reader) => Ok(Some((piece, (reader, written)))),
-        }
-    });
-    let saved_as = format!("attachment; filename=report.{}", format.name());
-    Ok((
-        [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &saved_as)],
-        Body::from_stream(pieces),
-    )
-        .into_response())
 }

@@ -9,8 +9,15 @@ use crate::AdminContext;
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
 
-/// Opens the part of the audit log that this node has.
+/// Opens the part of the audit log that this node has, or can read from the archive.
 pub(crate) async fn open(context: &AdminContext) -> Result<CallLog, AdminApiError> {
+    let is_whole = context.audit_log.cluster.reach().borrow().whole;
+    let log = open_local(context).await?;
+    Ok(if is_whole { log.with_evicted(&context.audit_log.evicted) } else { log })
+}
+
+/// Opens the segments on this node's disk.
+pub(super) async fn open_local(context: &AdminContext) -> Result<CallLog, AdminApiError> {
     let dir = &context.identity.dir;
     let (folder, cache) = (dir.log(), dir.call_summaries());
     let log = respond::blocking(move || CallLog::open(&folder, Some(cache))).await?;
@@ -18,7 +25,7 @@ pub(crate) async fn open(context: &AdminContext) -> Result<CallLog, AdminApiErro
     let reach = *context.audit_log.cluster.reach().borrow();
     if reach.whole {
         context.audit_log.refresh_evicted();
-        log = log.with_evicted(&context.audit_log.evicted);
+        log = log.starting_at(context.audit_log.evicted.range().end);
     } else {
         log = log.starting_at(reach.from);
     }

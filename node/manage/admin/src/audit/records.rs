@@ -4,39 +4,34 @@
 mod pages;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
 use axum::extract::{Extension, RawQuery, State};
-use axum::response::{IntoResponse as _, Response};
-use futures_util::stream;
-use http::header::{CONTENT_TYPE, HeaderValue};
+use axum::response::Response;
+use http::HeaderMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
-use tollbook_audit::Micros;
-use tollbook_audit::dir::{LogFolder, Records};
 use tollbook_audit::users::SelectedUser;
 use tollbook_control::audit_log::AuditLog;
+use tollbook_evidence::calls::{CallsError, RecordSelection};
 use tollbook_evidence::fields::RecordFields;
 use tollbook_state::limits::QUERY_BYTES;
 use tollbook_state::{Grant, Server};
 
+use super::scan::RecordScan;
+use super::streaming::{self, Heartbeat, ResponseWriter};
 use super::{evidence, log_search};
 use crate::AdminContext;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
-use crate::web::respond::{QueryParams, unreadable_log};
+use crate::web::respond::QueryParams;
 
 pub(crate) use self::pages::page;
 
-/// Target size of a response chunk.
-const CHUNK_BYTES: usize = 64 << 10;
-/// Records to scan before checking whether the client has disconnected.
-const CHUNK_RECORDS: usize = 16_384;
 /// How long a reader waits for its access record to be committed.
 const NOTED_WITHIN: Duration = Duration::from_secs(2);
 /// How often a following stream polls for new records, even without a notification.
@@ -87,26 +82,11 @@ struct Filter {
     followed: Option<Arc<AuditLog>>,
 }
 
-/// Reads the audit log in chunks, each continuing where the previous one ended.
-struct ChunkReader {
-    audit_log: Arc<AuditLog>,
-    records: Records,
-    /// The index at which to stop. Without it, a read of a growing log would never finish.
-    end: u64,
-    filter: Arc<Filter>,
-    _permit: OwnedSemaphorePermit,
-}
-
-/// The result of reading one batch of records.
-struct RecordBatch {
-    lines: Vec<u8>,
-    end: bool,
-}
-
 pub(crate) async fn records(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
+    headers: HeaderMap,
     QueryParams(asked): QueryParams<RecordQueryParams>,
 ) -> Result<Response, AdminApiError> {
     if asked.before.is_some() || asked.limit.is_some() {
@@ -114,8 +94,7 @@ pub(crate) async fn records(
             reason: "`before` and `limit` are for `/audit/pages`".to_owned(),
         });
     }
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let read = context.readers.open(&admin.0)?;
     let (filter, size) = Filter::of(&context, asked).await?;
     record_read_access(&context, &admin, query.unwrap_or_default()).await;
     let last = filter.asked.last.map(|last| size.saturating_sub(last));
@@ -123,36 +102,47 @@ pub(crate) async fn records(
     // response that ended at the gap would look complete.
     let held = context.audit_log.cluster.reach().borrow().from;
     let from = last.unwrap_or(filter.asked.from).max(held);
-    let log = filter.log(&context);
-    let since = Some(Micros(filter.asked.since)).filter(|since| since.0 > 0);
-    let opened = tokio::task::spawn_blocking(move || match since {
-        // Seek by index if one is given, else by time. The filter drops records that are too old.
-        Some(since) if from == 0 => Records::since(&log, since),
-        Some(_) | None => Records::open(&log, from),
-    });
-    let opened = opened.await;
-    let records = opened
-        .map_err(|_panicked| AdminApiError::Internal)?
-        .map_err(|error| unreadable_log(&error))?;
-    let reader = ChunkReader {
-        audit_log: Arc::clone(&context.audit_log),
-        records,
-        end: if filter.asked.follow { u64::MAX } else { size },
-        filter: Arc::new(filter),
-        _permit: permit,
-    };
-    let chunks = stream::unfold(Some(reader), |reader| async move {
-        match reader?.chunk().await {
-            Ok(next) => next.map(|(bytes, reader)| (Ok(bytes), reader)),
-            // Abort the body, so that the client does not mistake a partial response for a complete
-            // one.
-            Err(error) => Some((Err(error), None)),
+    let follows = filter.asked.follow;
+    // Without an end, a read of a growing log would never finish.
+    let selection = filter.selection(from..if follows { u64::MAX } else { size });
+    let mut scan = RecordScan::open(&context, selection, follows || last.is_some()).await?;
+    let audit_log = Arc::clone(&context.audit_log);
+    Ok(streaming::lines(&context, read, Heartbeat::asked_in(&headers), move |lines| {
+        let mut applied = audit_log.cluster.applied();
+        loop {
+            // Reset before reading, so that records written during the read trigger a wake-up.
+            applied.mark_unchanged();
+            scan.read(&mut |index, record| send(lines, &filter, index, record))?;
+            if !follows {
+                return Ok(());
+            }
+            let new_records = async {
+                let changed =
+                    tokio::time::timeout(NEW_RECORDS_CHECK_EVERY, applied.changed()).await;
+                if matches!(changed, Ok(Err(_))) {
+                    tokio::time::sleep(NEW_RECORDS_CHECK_EVERY).await;
+                }
+            };
+            // Following has no end of its own, so a stopping node ends it without an error.
+            match lines.flush_and_wait(new_records) {
+                Err(_) if audit_log.gateway.health.stopping.is_cancelled() => return Ok(()),
+                waited => waited.map_err(CallsError::Output)?,
+            }
         }
-    });
-    let mut response = Body::from_stream(chunks).into_response();
-    let kind = HeaderValue::from_static("application/x-ndjson");
-    response.headers_mut().insert(CONTENT_TYPE, kind);
-    Ok(response)
+    }))
+}
+
+fn send(
+    lines: &mut ResponseWriter,
+    filter: &Filter,
+    index: u64,
+    record: Option<&[u8]>,
+) -> io::Result<()> {
+    match record {
+        Some(record) if filter.wants(record) => lines.push_record(index, record),
+        Some(_) => Ok(()),
+        None => lines.reach(index),
+    }
 }
 
 /// Records a read access in the audit log, and returns whether the record was committed. The read
@@ -175,80 +165,6 @@ pub(crate) async fn record_read_access(
     is_noted
 }
 
-impl ChunkReader {
-    /// Returns the next lines, with the reader if more may follow. `None` at the end.
-    async fn chunk(mut self) -> Result<Option<(Bytes, Option<Self>)>, io::Error> {
-        let mut progress = self.audit_log.cluster.applied();
-        loop {
-            // Reset before reading, so that records written during the read trigger a wake-up.
-            progress.mark_unchanged();
-            let (reader, turn) = self.turn().await?;
-            self = reader;
-            let follow = self.filter.asked.follow;
-            if !turn.lines.is_empty() {
-                let rest = if turn.end && !follow { None } else { Some(self) };
-                return Ok(Some((turn.lines.into(), rest)));
-            }
-            if !turn.end {
-                continue;
-            }
-            if !follow {
-                return Ok(None);
-            }
-            tokio::select! {
-                () = self.audit_log.gateway.health.stopping.cancelled() => return Ok(None),
-                () = tokio::time::sleep(NEW_RECORDS_CHECK_EVERY) => {}
-                changed = progress.changed() => if changed.is_err() { return Ok(None) },
-            }
-        }
-    }
-
-    async fn turn(mut self) -> Result<(Self, RecordBatch), io::Error> {
-        let read = move || {
-            let turn = read(&mut self.records, self.end, &self.filter)?;
-            Ok((self, turn))
-        };
-        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
-    }
-}
-
-fn read(records: &mut Records, end: u64, filter: &Filter) -> Result<RecordBatch, io::Error> {
-    let mut lines = Vec::new();
-    for _ in 0..CHUNK_RECORDS {
-        match records.next() {
-            None => return Ok(RecordBatch { lines, end: true }),
-            Some(Ok((index, _))) if index >= end => return Ok(RecordBatch { lines, end: true }),
-            Some(Ok((index, record))) => {
-                if filter.wants(&record) {
-                    push_line(index, &record, &mut lines);
-                }
-            }
-            Some(Err(error)) => {
-                tracing::error!(%error, "reading the audit log failed partway through a response");
-                return Err(io::Error::other(error));
-            }
-        }
-        if lines.len() >= CHUNK_BYTES {
-            break;
-        }
-    }
-    Ok(RecordBatch { lines, end: false })
-}
-
-/// Appends a record as a line, with `index` inserted before its own fields. Those stay byte for
-/// byte as they were hashed. A `seal` record already has an index.
-pub(super) fn push_line(index: u64, record: &[u8], lines: &mut Vec<u8>) {
-    let has_index = RecordFields::read(record, &mut Vec::new()).is_some_and(|f| &*f.k == "seal");
-    match record.strip_prefix(b"{") {
-        Some(fields) if !has_index => {
-            lines.extend_from_slice(format!("{{\"index\":{index},").as_bytes());
-            lines.extend_from_slice(fields);
-        }
-        Some(_) | None => lines.extend_from_slice(record),
-    }
-    lines.push(b'\n');
-}
-
 impl Filter {
     /// Returns the filter and the number of records in the audit log.
     async fn of(
@@ -264,11 +180,23 @@ impl Filter {
         Ok((filter, size))
     }
 
-    /// The audit log, without the archived blocks that have none of the wanted kinds.
-    fn log(&self, context: &AdminContext) -> LogFolder {
-        let kinds = self.asked.kind.as_ref();
-        let kinds = kinds.map(|kinds| kinds.split(',').map(str::to_owned).collect());
-        context.audit_log.whole_log_for(kinds)
+    /// What the summaries can tell of this filter.
+    fn selection(&self, indexes: Range<u64>) -> RecordSelection {
+        let asked = &self.asked;
+        let with_ids = |name: &Option<String>, ids: &[String]| [name.as_slice(), ids].concat();
+        let owned = self.owner.iter().flat_map(|owner| owner.grants.iter().cloned());
+        let kinds = asked.kind.iter().flat_map(|kinds| kinds.split(','));
+        RecordSelection {
+            kinds: kinds.map(str::to_owned).collect(),
+            call: asked.call.clone(),
+            grants: with_ids(&asked.grant, &self.grants).into_iter().chain(owned).collect(),
+            servers: with_ids(&asked.server, &self.servers),
+            tool: asked.tool.clone(),
+            rule: asked.rule.clone(),
+            decision: asked.verdict.clone(),
+            times: asked.since..asked.until.unwrap_or(u64::MAX),
+            indexes,
+        }
     }
 
     /// Whether a record is an intent or a connection of the user whom the query names as `wanted`.
@@ -364,7 +292,6 @@ mod tests {
         "rule":"/default"}"#;
     const OUTCOME: &[u8] = br#"{"v":1,"k":"outcome","call":"c","t":2,"node":1,"grant":"gid"}"#;
     const ADMIN: &[u8] = br#"{"v":1,"k":"admin","t":1,"node":1,"target":"gid","name":"bot"}"#;
-    const SEAL: &[u8] = br#"{"v":1,"k":"seal","t":1,"node":1,"index":9}"#;
 
     fn filter(asked: RecordQueryParams) -> Filter {
         Filter {
@@ -405,17 +332,5 @@ mod tests {
             let found = [INTENT, OUTCOME, ADMIN].map(|record| filter.wants(record));
             assert_eq!(found, wanted, "{asked}");
         }
-    }
-
-    #[test]
-    fn a_line_has_one_index_and_the_records_own_bytes() {
-        let mut lines = Vec::new();
-        push_line(7, OUTCOME, &mut lines);
-        let text = String::from_utf8(lines).unwrap();
-        let own = str::from_utf8(OUTCOME).unwrap();
-        assert_eq!(text, format!("{{\"index\":7,{}\n", own.strip_prefix('{').unwrap()));
-        let mut lines = Vec::new();
-        push_line(9, SEAL, &mut lines);
-        assert_eq!(lines, [SEAL, b"\n"].concat());
     }
 }

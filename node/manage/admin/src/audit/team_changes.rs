@@ -1,32 +1,31 @@
 //! `/api/v1/audit/changes`: the changes of the objects that belonged to a team at the time.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use axum::extract::{Extension, RawQuery, State};
 use axum::response::Response;
+use http::HeaderMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use tollbook_audit::Micros;
 use tollbook_audit::actions::{AdminAction, ObjectKind};
-use tollbook_audit::dir::{LogFolder, Records};
 use tollbook_audit::read::RecordKind;
-use tollbook_evidence::calls::CallsError;
+use tollbook_evidence::calls::RecordSelection;
 use tollbook_evidence::history::RecordedChange;
 use tollbook_policy::team_of_set;
 use tollbook_state::State as ClusterState;
 use tollbook_state::command::TeamObject;
 
-use super::{calls, records};
+use super::records;
+use super::scan::RecordScan;
+use super::streaming::{self, Heartbeat};
 use crate::AdminContext;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::QueryParams;
-
-/// Records to read before checking whether the client has disconnected.
-const RECORDS_PER_FLUSH: u64 = 16_384;
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -39,72 +38,49 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     RawQuery(query): RawQuery,
+    headers: HeaderMap,
     QueryParams(asked): QueryParams<TeamChangesParams>,
 ) -> Result<Response, AdminApiError> {
     let why = "name a team; the changes of the whole cluster are at `/audit/records?kind=admin`";
     let team = context.replica.team().ok_or_else(|| AdminApiError::Team(why.to_owned()))?;
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let read = context.readers.open(&admin.0)?;
     let query = format!("changes={team}&{}", query.unwrap_or_default());
     records::record_read_access(&context, &admin, query).await;
     let (mut ownership, end) = context.replica.whole().read(|state| {
         (TeamOwnership::at_end(state, team), state.head().map_or(0, tollbook_audit::Head::size))
     });
-    let log = ChangeReader {
-        folder: context.audit_log.whole_log_for(Some(vec![RecordKind::Admin.name().to_owned()])),
-        since: Micros(asked.since),
-        end,
+    let selection = RecordSelection {
+        times: asked.since..u64::MAX,
+        indexes: 0..end,
+        ..RecordSelection::of_kinds(&[RecordKind::Admin])
     };
-    Ok(calls::streamed(&context, permit, move |lines| {
-        // Whose an object was shows only at its next move, so the log is read twice.
-        log.read(&mut |change| match change {
-            Some((change, _)) => {
-                ownership.note(change);
-                Ok(())
+    // Whose an object was shows only at its next move, so the changes are read twice.
+    let mut first = RecordScan::open(&context, selection.clone(), false).await?;
+    let mut second = RecordScan::open(&context, selection, false).await?;
+    Ok(streaming::lines(&context, read, Heartbeat::asked_in(&headers), move |lines| {
+        first.read(&mut |index, record| {
+            let Some(record) = record else { return lines.reach(index) };
+            if let Some(change) = change_in(index, record, asked.since)? {
+                ownership.note(&change);
             }
-            None => lines.flush(),
+            Ok(())
         })?;
-        log.read(&mut |change| match change {
-            Some((change, record)) if ownership.covers(change) => {
-                lines.push_record(change.index, record)
+        second.read(&mut |index, record| {
+            let Some(record) = record else { return lines.reach(index) };
+            match change_in(index, record, asked.since)? {
+                Some(change) if ownership.covers(&change) => lines.push_record(index, record),
+                Some(_) | None => Ok(()),
             }
-            Some(_) => Ok(()),
-            None => lines.flush(),
         })
     }))
 }
 
-struct ChangeReader {
-    folder: LogFolder,
-    since: Micros,
-    /// The number of records that the state knew of.
-    end: u64,
-}
-
-/// Gets each change with its record, and now and then `None`.
-type ChangeSink<'a> = &'a mut dyn FnMut(Option<(&RecordedChange, &[u8])>) -> std::io::Result<()>;
-
-impl ChangeReader {
-    fn read(&self, each: ChangeSink<'_>) -> Result<(), CallsError> {
-        fn failed(error: impl std::error::Error + Send + Sync + 'static) -> CallsError {
-            CallsError::Output(std::io::Error::other(error))
-        }
-        for record in Records::since(&self.folder, self.since).map_err(failed)? {
-            let (index, record) = record.map_err(failed)?;
-            if index >= self.end {
-                break;
-            } else if index % RECORDS_PER_FLUSH == 0 {
-                each(None).map_err(CallsError::Output)?;
-            }
-            let change =
-                RecordKind::Admin.is_of(&record).then(|| RecordedChange::parse(index, &record));
-            let change = change.transpose().map_err(failed)?;
-            if let Some(change) = change.filter(|change| change.t >= self.since.0) {
-                each(Some((&change, &record))).map_err(CallsError::Output)?;
-            }
-        }
-        Ok(())
+fn change_in(index: u64, record: &[u8], since: u64) -> io::Result<Option<RecordedChange>> {
+    if !RecordKind::Admin.is_of(record) {
+        return Ok(None);
     }
+    let change = RecordedChange::parse(index, record).map_err(io::Error::other)?;
+    Ok(Some(change).filter(|change| change.t >= since))
 }
 
 /// When objects belonged to one team. They are named as in the records of moves, such as

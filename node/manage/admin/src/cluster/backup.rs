@@ -15,7 +15,7 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use tollbook_api::BackupParts;
 use tollbook_audit::dir::edge;
@@ -119,7 +119,8 @@ pub(crate) async fn state(
         tracing::warn!(%error, "the state was not sent for a backup");
         io::Error::other(error.to_string())
     });
-    Ok(octets(Body::from_stream(recorded.try_flatten_stream())))
+    let body = octets(Body::from_stream(recorded.try_flatten_stream()));
+    Ok(([(tollbook_api::PREPARING_HEADER, "true")], body).into_response())
 }
 
 /// Reads the state twice, because it can be larger than memory: for its hash, and for the client.
@@ -148,8 +149,6 @@ pub(crate) async fn segment(
 ) -> Result<Response, AdminApiError> {
     let Path(first_index) = first_index.map_err(|_no_number| AdminApiError::PathUnknown)?;
     records::record_read_access(&context, &admin, format!("segment={first_index}")).await;
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     let log = context.audit_log.whole_log();
     let opened = tokio::task::spawn_blocking(move || log.open_segment(first_index)).await;
     let file = opened.map_err(|_panicked| AdminApiError::Internal)?;
@@ -160,7 +159,7 @@ pub(crate) async fn segment(
             respond::unreadable_log(&error)
         }
     })?;
-    Ok(transfer(file, permit))
+    Ok(transfer(file, &context))
 }
 
 /// A range of a payload file, still encrypted. It is shorter if the file is, and empty if the file
@@ -172,8 +171,6 @@ pub(crate) async fn payloads(
 ) -> Result<Response, AdminApiError> {
     let Path((file, at, bytes)) = range.map_err(|_no_numbers| AdminApiError::PathUnknown)?;
     records::record_read_access(&context, &admin, format!("encrypted_payloads={file}")).await;
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
     let deadline = tokio::time::Instant::now() + PAYLOADS_WITHIN;
     while let status = context.audit_log.cluster.payloads().status()
         && !status.complete
@@ -203,7 +200,7 @@ pub(crate) async fn payloads(
     match opened.await? {
         Ok(file) => {
             let both = Cursor::new(archived).chain(file).take(bytes);
-            Ok(transfer(Box::new(both), permit))
+            Ok(transfer(Box::new(both), &context))
         }
         Err(error) => {
             if error.kind() != io::ErrorKind::NotFound {
@@ -214,28 +211,20 @@ pub(crate) async fn payloads(
     }
 }
 
-fn transfer(file: Box<dyn Read + Send + Sync>, permit: OwnedSemaphorePermit) -> Response {
-    let pieces = stream::unfold(Some((file, permit)), |reading| async move {
-        match piece(reading?).await {
-            Ok(next) => next.map(|(bytes, reading)| (Ok(bytes), Some(reading))),
-            Err(error) => Some((Err(error), None)),
-        }
+/// Has a turn only while it reads a chunk.
+fn transfer(file: Box<dyn Read + Send + Sync>, context: &AdminContext) -> Response {
+    let readers = Arc::clone(&context.readers);
+    let pieces = stream::try_unfold((file, readers), async |(mut file, readers)| {
+        let turn = readers.backups.acquire().await;
+        let read = tokio::task::spawn_blocking(move || {
+            let mut bytes = Vec::with_capacity(CHUNK_BYTES);
+            (&mut file).take(CHUNK_BYTES as u64).read_to_end(&mut bytes).map(|_| (bytes, file))
+        });
+        let (bytes, file) = read.await??;
+        drop(turn);
+        Ok::<_, io::Error>((!bytes.is_empty()).then(|| (Bytes::from(bytes), (file, readers))))
     });
     octets(Body::from_stream(pieces))
-}
-
-type FileInTransfer = (Box<dyn Read + Send + Sync>, OwnedSemaphorePermit);
-
-/// Reads the next chunk; `None` at the end of the file.
-async fn piece((mut file, permit): FileInTransfer) -> io::Result<Option<(Bytes, FileInTransfer)>> {
-    let read = tokio::task::spawn_blocking(move || {
-        let mut bytes = Vec::with_capacity(CHUNK_BYTES);
-        let limit = u64::try_from(CHUNK_BYTES).unwrap_or(u64::MAX);
-        (&mut file).take(limit).read_to_end(&mut bytes)?;
-        Ok::<_, io::Error>((bytes, file))
-    });
-    let (bytes, file) = read.await.map_err(io::Error::other)??;
-    Ok((!bytes.is_empty()).then(|| (bytes.into(), (file, permit))))
 }
 
 fn octets(body: Body) -> Response {

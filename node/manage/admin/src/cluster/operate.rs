@@ -1,6 +1,7 @@
 //! Routes for operating one node: its settings, its health and its process log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
@@ -20,6 +21,9 @@ use crate::AdminContext;
 use crate::web::guard::{self, Actor};
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
+
+/// How long `doctor` reads the newest segments of the audit log.
+const DAMAGE_SEARCH_MAX: Duration = Duration::from_secs(3);
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
@@ -93,9 +97,15 @@ pub(crate) async fn diagnose(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     // A diagnosis syncs the disk and connects to every server, so only a few may run at once.
-    let permit = Arc::clone(&context.readers).try_acquire_owned();
-    let _permit = permit.map_err(|_| AdminApiError::ReadersBusy)?;
+    let _turn = context.readers.diagnoses.acquire().await;
     outage_check::check(&context.gateway).await;
+    let audit_log = Arc::clone(&context.audit_log);
+    respond::blocking(move || {
+        let clock = audit_log.identity.clock;
+        let deadline = clock.moment().after(DAMAGE_SEARCH_MAX);
+        audit_log.damage.search(&audit_log.identity.dir.log(), &|| clock.moment() < deadline);
+    })
+    .await?;
     let findings = doctor::thorough(&context.probe, findings::fresh(&context).await).await;
     let state = context.replica.unscoped().copy();
     let folders = context.gateway.servers.stdio_folders().clone();

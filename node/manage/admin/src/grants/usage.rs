@@ -63,6 +63,12 @@ pub(crate) async fn list(
     })
 }
 
+/// The number of grants that expire within a week or are near a limit.
+pub(crate) fn count_needing_attention(state: &ClusterState, now: Micros) -> usize {
+    let grants = may_need_attention(state, now).into_iter();
+    grants.filter(|grant| needs_attention(state, grant, now)).count()
+}
+
 fn needs_attention(state: &ClusterState, grant: &Grant, now: Micros) -> bool {
     grant.expires.is_some_and(|end| now < end && end.0 - now.0 < WEEK_US)
         || state.usage(grant, now).any(|(limit, used)| is_near(used, limit.max))

@@ -117,14 +117,14 @@ pub(crate) async fn report(
     if !reach.whole && reach.from > shadow.index {
         return Err(AdminApiError::AuditLogPartial);
     }
-    let turn = Arc::clone(&context.readers).try_acquire_owned();
-    let turn = turn.map_err(|_| AdminApiError::ReadersBusy)?;
+    let read = context.readers.open(&admin.0)?;
     records::record_read_access(&context, &admin, format!("shadow={name}&since={}", since.0)).await;
     let abandoned = context.gateway.health.stopping.child_token();
     let _until_answered = abandoned.clone().drop_guard();
     let audit_log = Arc::clone(&context.audit_log);
+    let turn = read.turn().await;
     let report = background::run("shadow", move || {
-        let _turn = turn;
+        let _held = (read, turn);
         let compiled = tollbook_policy::load(&shadow.text);
         let compiled =
             compiled.map_err(|_| std::io::Error::other("the shadow does not compile"))?;

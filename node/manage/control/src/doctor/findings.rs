@@ -136,6 +136,12 @@ impl NodeFindings {
         of_nodes.extend(probe.gateway.door.tls().and_then(|tls| files::check_dates(&tls, now)));
         of_nodes.extend(check_url(&probe.gateway.door));
         of_nodes.extend(probe.cluster.read(|state| recovery::check(state, now)));
+        // A node that is still copying records has a gap.
+        if probe.cluster.reach().borrow().whole {
+            let audit_log = Arc::clone(&senders.audit_log);
+            let damage = move || audit_log.damage.finding(&audit_log.identity.dir.log());
+            of_nodes.extend(tokio::task::spawn_blocking(damage).await.ok().flatten());
+        }
 
         let has_outage = |name: &String| reports.values().any(|it| it.outages.contains_key(name));
         let failing = servers::failing_servers(senders).into_iter();
@@ -144,6 +150,8 @@ impl NodeFindings {
         let of_servers = of_servers.collect();
 
         let mut others = probe.cluster.read(|state| destinations::check(state, &reports));
+        let quarantines = probe.gateway.replica.read_copy(servers::quarantines).into_iter();
+        others.extend(quarantines.map(|(_, message)| Diagnosis::warning("quarantine", message)));
         let last_backup = reports.values().filter_map(|node| node.last_backup_us).max();
         others.extend(disk::check_backup(&probe.identity.dir, last_backup, now));
         Self { reports, slow, of_nodes, of_servers, others }

@@ -54,6 +54,25 @@ pub fn failing_servers(senders: &Senders) -> BTreeMap<String, String> {
     })
 }
 
+/// Each server with quarantined tools that no one has reviewed, and what to do about them.
+pub fn quarantines(state: &State) -> Vec<(String, String)> {
+    let of_server = |server: &Server| {
+        let unreviewed = state.pins_of(server.id).filter(|tool| {
+            state.is_quarantined(tool)
+                && state.awaited(tool).is_some_and(|it| !state.is_rejected(server.id, it.hash))
+        });
+        let name = &server.name;
+        let subject = match unreviewed.count() {
+            0 => return None,
+            1 => format!("1 tool of `{name}` is"),
+            count => format!("{count} tools of `{name}` are"),
+        };
+        let advice = format!("review the change with `tollbook server tools {name}`");
+        Some((name.clone(), format!("{subject} quarantined, so calls are denied; {advice}")))
+    };
+    state.servers().filter_map(of_server).collect()
+}
+
 /// Connects to each server, and sends no request. Returns the findings by the server's name.
 pub(super) async fn connect_to_all(gateway: &Gateway) -> BTreeMap<String, Diagnosis> {
     // The cluster checks have already reported these.

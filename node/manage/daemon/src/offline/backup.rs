@@ -28,9 +28,11 @@ use tollbook_archive::Unpacked;
 use tollbook_audit::check::Check;
 use tollbook_audit::dir::{Records, RecordsError, VerifyOptions, verify};
 use tollbook_audit::note::Checkpoint;
+use tollbook_audit::payload::require_payloads;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::report::{CheckpointCoverage, Report, Strictness, TrustOrigin};
 use tollbook_audit::tree::Tree;
+use tollbook_audit::verdict::Verdict;
 use tollbook_audit::{Head, layout};
 use tollbook_control::audit_log::STATE_ACTION;
 use tollbook_control::dir::DirError;
@@ -239,7 +241,7 @@ pub fn open_archive(
     let report = verify_log(root, &options)?;
     let state = unpacked.state.ok_or(BackupError::NoState)?;
     let mut parts = [Some(state), unpacked.secrets].into_iter().flatten();
-    if parts.any(|part| part.recorded_at >= signed(&report)) {
+    if parts.any(|part| part.recorded_at >= report.signed()) {
         return Err(unrecorded(&report));
     }
     let StateFile { state, source } = StateFile::open(&root.join(STATE))?;
@@ -252,7 +254,7 @@ fn verify_log(root: &Path, options: &VerifyOptions) -> Result<Report, BackupErro
     let report = verify(root, options);
     let check = report.finding.as_ref().map(|finding| finding.check);
     let is_sound_part = options.from.is_some() && check == Some(Check::Part);
-    if report.exit_code(Strictness::Lenient) != 0 && !is_sound_part {
+    if !report.is_sound() && !is_sound_part {
         return Err(BackupError::AuditLog {
             dir: root.display().to_string(),
             report: Box::new(report),
@@ -279,7 +281,7 @@ fn find_record(root: &Path, file: &StateFile, report: &Report) -> Result<u64, Ba
     let records = Records::open(root, size(&file.state));
     for record in records.map_err(|source| io_error(root, source))? {
         let (index, record) = record?;
-        if index >= signed(report) {
+        if index >= report.signed() {
             break;
         }
         changes += u64::from(RecordKind::Admin.is_of(&record));
@@ -301,20 +303,30 @@ fn unrecorded(report: &Report) -> BackupError {
     BackupError::StateDiffers { what }
 }
 
-/// The number of records covered by the newest checkpoint that the trust file accepts.
-const fn signed(report: &Report) -> u64 {
-    match report.covered {
-        CheckpointCoverage::To { size, .. } => size,
-        CheckpointCoverage::NoQuorum | CheckpointCoverage::Nothing => 0,
-    }
-}
-
 /// The number of records that a state includes.
 fn size(state: &State) -> u64 {
     state.head().map_or(0, Head::size)
 }
 
 impl Backup {
+    /// The verdict on the records, the payloads that were checked, and the state.
+    pub fn assess(&self) -> Verdict {
+        let mut report = self.report.clone();
+        // An earlier run has verified the other records.
+        if self.is_update() {
+            report.finding = None;
+        }
+        require_payloads(&mut report);
+        let mut verdict = report.assess(Strictness::Lenient);
+        if !self.is_state_signed {
+            verdict.unchecked(
+                "the parts of the state that no signed record covers",
+                "create a new backup; this one still restores",
+            );
+        }
+        verdict
+    }
+
     /// The limits of the verification, one sentence each.
     pub fn not_checked(&self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -326,7 +338,7 @@ impl Backup {
                  setting, day keys or counters would not be found"
                     .to_owned(),
             );
-            let unsigned = size(&self.state).saturating_sub(signed(&self.report));
+            let unsigned = size(&self.state).saturating_sub(self.report.signed());
             if unsigned > 0 {
                 let (records, change) = match unsigned {
                     1 => ("record".to_owned(), "it changes"),
@@ -365,7 +377,7 @@ impl Backup {
 
     /// The number of records that a checkpoint covers.
     pub const fn signed(&self) -> u64 {
-        signed(&self.report)
+        self.report.signed()
     }
 
     /// Whether only the records added since an earlier backup were verified.

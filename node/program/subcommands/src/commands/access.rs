@@ -185,7 +185,7 @@ fn decide(args: AccessDecideArgs, output: Output) -> Result<Exit, Failure> {
         Output::Json | Output::Jsonl => out::json(&receipt),
     };
     let exit = if is_complete { Exit::Done } else { Exit::Negative };
-    out::verdict(exit, printed)
+    out::exit_with(exit, printed)
 }
 
 fn print_receipt(review: &str, receipt: &ReviewReceipt) -> Result<(), Failure> {

@@ -10,8 +10,10 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use tollbook_archive::{ArchiveError, FileKind, UnpackPurpose};
-use tollbook_audit::payload::add_payloads;
+use tollbook_audit::payload::{add_payloads, require_uploaded_payloads};
+use tollbook_audit::verdict::{Conclusion, Verdict};
 use tollbook_base::times::time;
+use tollbook_verify::trust::TrustArgs;
 
 use self::drill::DrillArgs;
 use self::source::{
@@ -19,8 +21,10 @@ use self::source::{
     unrecorded,
 };
 use self::work_folder::{ResumableFolder, temporary_folder};
-use super::backup::{NewClusterArgs, create_cluster, origin, payload_rows, restore_temporarily};
-use super::{Exit, Failure, Output, note, out, warn};
+use super::backup::{
+    NewClusterArgs, announce, create_cluster, origin, payload_rows, restore_temporarily,
+};
+use super::{Exit, Failure, Output, note, out};
 
 /// From this many segments on, a restore of the whole log takes minutes.
 const MANY_SEGMENTS: usize = 100;
@@ -30,8 +34,8 @@ pub(super) enum ArchiveCommand {
     /// Verify the archive's audit log, rows, payloads and keys, and try a restore without a key
     ///
     /// Exits with 3 if an object that the audit log requires is missing, changed, overwritten or
-    /// has a delete marker, or if a row cannot be restored. Needs room for the whole log in
-    /// `TMPDIR`.
+    /// has a delete marker, or if a row cannot be restored, and with 4 if its keys cannot be read.
+    /// Needs room for the whole log in `TMPDIR`.
     #[command(after_help = "Example:\n  \
         tollbook archive verify --config /etc/tollbook/tollbook.toml --trust trust.policy")]
     Verify {
@@ -39,9 +43,11 @@ pub(super) enum ArchiveCommand {
         source: ArchiveSourceArgs,
         #[command(flatten)]
         settings: ArchiveConfigArgs,
-        /// Trust file with the accepted signing keys [default: the archive's own]
-        #[arg(long, value_name = "FILE")]
-        trust: Option<PathBuf>,
+        #[command(flatten)]
+        trust: TrustArgs,
+        /// Do not require the keys, as for a copy that leaves them out on purpose
+        #[arg(long)]
+        no_keys: bool,
     },
     /// Copy the archive into a folder, or update such a copy
     ///
@@ -82,7 +88,8 @@ pub(super) enum ArchiveCommand {
     ///
     /// Restores into a temporary node that uploads, starts and sends nothing. Then verifies the
     /// whole archive, rechecks its calls, and prints the times and the data at risk. Exits with 3
-    /// if an object is damaged or a call violates its policy.
+    /// if an object is damaged or a call violates its policy, and with 4 if credentials or calls
+    /// cannot be checked.
     #[command(after_help = "Example:\n  \
         tollbook archive drill --config tollbook.toml --trust trust.policy --recovery-key key")]
     Drill(DrillArgs),
@@ -97,21 +104,22 @@ pub(super) struct ArchiveConfigArgs {
 
 pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        ArchiveCommand::Verify { source, settings, trust } => {
-            verify(&source.open(settings.config.as_deref(), trust)?, output)
+        ArchiveCommand::Verify { source, settings, trust, no_keys } => {
+            let archive = source.open(settings.config.as_deref(), trust.trust.clone())?;
+            verify(&archive, &trust, no_keys, output)
         }
         ArchiveCommand::Download { folder, source, settings } => {
             let OpenedArchive { archive, keys, .. } =
                 source.open(settings.config.as_deref(), None)?;
             let made = std::fs::create_dir_all(&folder).map_err(ArchiveError::at(&folder));
             let problems = made.and_then(|()| {
-                tollbook_archive::download(&archive, keys.as_ref(), &folder, &mut note)
+                tollbook_archive::download(&archive, keys.as_ref(), &folder, &mut announce)
             });
             let problems = texts(&problems.map_err(of_archive)?);
             let shown = json!({"folder": folder.display().to_string(), "problems": problems});
-            let mut rows = vec![("folder", folder.display().to_string())];
-            rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
-            out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
+            let mut verdict = Verdict::after(1, "name an archive");
+            add_problems(&mut verdict, &problems);
+            out::checked(output, &verdict, &shown, &[("folder", folder.display().to_string())])
         }
         ArchiveCommand::Restore { source, cluster, recent, trust } => {
             let has_key = cluster.key()?.is_some();
@@ -151,15 +159,24 @@ fn restore(
     Ok(Exit::Done)
 }
 
-fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
-    archive.outdated()?.inspect(|outdated| warn(outdated));
+fn verify(
+    archive: &OpenedArchive,
+    trust: &TrustArgs,
+    skips_keys: bool,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let outdated = archive.outdated()?;
     let folder = temporary_folder()?;
     let files = folder.path().join("unpacked");
     let (unpacked, mut backup) = archive.read(&files, UnpackPurpose::Verify)?;
+    trust.qualify(&mut backup.report);
+    // Unpacking has found the damaged payloads, apart from those that may still be uploaded.
     add_payloads(&files, &mut backup.report);
+    require_uploaded_payloads(&mut backup.report);
+    let mut verdict = backup.assess();
     let taken = time(backup.state.now());
     add_later_records(&files, &unpacked, &mut backup)?;
-    note("restoring the rows into a temporary node");
+    announce("restoring the rows into a temporary node");
     let restored = restore_temporarily(&backup, None, &folder.path().join("node"))?;
     let mut problems = texts(&unpacked.problems);
     problems.extend(restored.refused.iter().map(|what| format!("cannot restore {what}")));
@@ -174,7 +191,10 @@ fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
         ("keys", unpacked.secrets.map_or("not read", |_| "signed").to_owned()),
     ];
     rows.extend(report.payloads.iter().flat_map(payload_rows));
-    rows.extend(problems.iter().map(|problem| ("problem", problem.clone())));
+    add_problems(&mut verdict, &problems);
+    if let Some(outdated) = outdated {
+        verdict.unchecked("the audit log that continues this one", outdated);
+    }
     let mut not_checked = backup.not_checked();
     if report.payloads.as_ref().is_some_and(|it| it.damaged + it.not_included > 0) {
         not_checked.push(format!(
@@ -183,7 +203,14 @@ fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
         ));
     }
     if unpacked.secrets.is_none() {
-        not_checked.push("the day keys, without which no payload can be read".to_owned());
+        let keys = "the keys, without which no payload or credential can be restored";
+        if skips_keys {
+            verdict.excluded(format!("{keys}, because of `--no-keys`"));
+        } else {
+            let advice = "name the archive with `--config`, and check `archive.keys_url`; or pass \
+                          `--no-keys` for a copy of the records alone";
+            verdict.unchecked(keys, advice);
+        }
     }
     not_checked.extend(unpacked.unrecorded.iter().map(|key| unrecorded(key)));
     not_checked.push(
@@ -191,7 +218,8 @@ fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
          archive drill`"
             .to_owned(),
     );
-    rows.extend(not_checked.iter().map(|line| ("not checked", line.clone())));
+    rows.extend(not_checked.iter().map(|line| ("note", line.clone())));
+    not_checked.extend(verdict.parts(Conclusion::Incomplete).map(String::from));
     let shown = json!({
         "audit_log": serde_json::from_str::<serde_json::Value>(&report.to_json()).ok(),
         "state_taken": taken,
@@ -199,9 +227,11 @@ fn verify(archive: &OpenedArchive, output: Output) -> Result<Exit, Failure> {
         "problems": problems,
         "not_checked": not_checked,
     });
-    out::verdict(exit_of(&problems), out::object(output, &shown, &rows))
+    out::checked(output, &verdict, &shown, &rows)
 }
 
-const fn exit_of(problems: &[String]) -> Exit {
-    if problems.is_empty() { Exit::Done } else { Exit::Negative }
+fn add_problems(verdict: &mut Verdict, problems: &[String]) {
+    for problem in problems {
+        verdict.failed(problem, "keep the archive as it is, and create a backup from a node now");
+    }
 }

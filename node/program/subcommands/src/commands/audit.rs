@@ -6,11 +6,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::report::{Report, Strictness};
+use tollbook_audit::dir::VerifyOptions;
+use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::{ClientReceipt, Depth};
 use tollbook_report::EvidenceQuery;
 use tollbook_verify::folder::LogChoiceArgs;
+use tollbook_verify::trust::TrustArgs;
 
 pub(super) use self::calls::{BackupKeyArgs, CallSource, CallSourceArgs};
 use self::cursor::CursorFile;
@@ -27,6 +28,7 @@ mod empty_search;
 mod evicted;
 mod evidence;
 mod history;
+mod node_records;
 mod proof;
 mod prune;
 mod receipt;
@@ -82,7 +84,8 @@ pub(super) enum AuditCommand {
     Search(SearchArgs),
     /// Write a readable report of calls and changes, with the verification result
     ///
-    /// Needs no running node. The exit codes are those of `audit verify`.
+    /// Needs no running node. The exit codes are those of `audit recheck`, or with --no-recheck
+    /// those of `audit verify`.
     #[command(after_help = "Example:\n  \
         tollbook audit report /var/lib/tollbook --grant ci-bot --since 30d \
         --format html > report.html")]
@@ -100,17 +103,17 @@ pub(super) enum AuditCommand {
     Export(evidence::Export),
     /// Verify an audit log offline
     ///
-    /// Checks records, hash chain, Merkle tree, checkpoints and signatures. Exits with 0 if the
-    /// audit log is valid (`exceptions` means valid, with warnings), 3 if it was tampered with, and
-    /// 4 if it is incomplete or unreadable.
+    /// Checks records, hash chain, Merkle tree, checkpoints, signatures and payloads. Exits with 0
+    /// if the audit log is valid (`exceptions` means valid, with warnings), 3 if it was tampered
+    /// with or is damaged, and 4 if it is incomplete or unreadable.
     #[command(after_help = "Example:\n  \
         tollbook audit verify /var/lib/tollbook --trust trust.policy --known saved.checkpoint")]
     Verify(AuditVerifyArgs),
     /// Find the records that a SIEM's copy lacks or has changed
     ///
     /// The copy must have the format `raw`. It can be in any order, with duplicates. This does not
-    /// verify the audit log itself. Exits with 0 if the copy matches, 3 if not, and 4 if it cannot
-    /// be compared.
+    /// verify the audit log itself. Exits with 0 if the copy matches, 3 if not, and 4 if some
+    /// records were not compared.
     #[command(after_help = "Example:\n  \
         tollbook audit compare /var/lib/tollbook siem.log siem.log.1.gz")]
     Compare(compare::CompareCopyArgs),
@@ -287,10 +290,8 @@ pub(super) struct AuditVerifyArgs {
     /// Data directory, its log/ folder, or a copy of either
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
-    /// Trust file with the accepted signing keys. Use your own copy: the default proves nothing to
-    /// an outsider [default: DIR/trust.policy]
-    #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// Signed checkpoint that you saved earlier; the audit log must extend it
     #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
@@ -353,7 +354,8 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
 }
 
 fn tail(args: TailArgs, output: Output) -> Result<Exit, Failure> {
-    let client = args.node.client()?;
+    // Waiting for new records is no work in progress.
+    let client = args.node.client()?.with_progress(|_| ());
     let open = |path| CursorFile::open(path, &client.get(&["status"])?);
     let cursor = args.cursor_file.as_deref().map(open).transpose()?;
     let from = cursor.as_ref().and_then(|cursor| cursor.next).or(args.from);
@@ -431,8 +433,6 @@ fn records(
 fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     let depth = if verify.chain { Depth::Chain } else { Depth::Full };
     let options = VerifyOptions {
-        tree_before: None,
-        trust: verify.trust,
         known: verify.known,
         archive: verify.archive,
         depth,
@@ -440,7 +440,7 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
         from: verify.from,
         to: verify.to,
         seen: verify.seen,
-        progress: dir::terminal_progress_bar(),
+        ..verify.trust.options()
     };
     let strictness = if verify.strict { Strictness::Strict } else { Strictness::Lenient };
     let report = verify.log.verify(&verify.dir, &options)?;
@@ -449,9 +449,5 @@ fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
     } else {
         out::text(&report.to_string())
     };
-    out::verdict(exit_of(&report, strictness), printed)
-}
-
-fn exit_of(report: &Report, strictness: Strictness) -> Exit {
-    Exit::of_result(report.exit_code(strictness))
+    out::verdict(&report.assess(strictness), printed)
 }

@@ -9,8 +9,9 @@ use serde_json::json;
 
 use tollbook_api::BackupRecorded;
 use tollbook_audit::Head;
-use tollbook_audit::payload::{PayloadReport, add_payloads};
+use tollbook_audit::payload::{PayloadReport, add_payloads, require_payloads};
 use tollbook_audit::report::Strictness;
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::times::time;
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError, read_value};
@@ -24,6 +25,8 @@ use tollbook_evidence::history::RecordedChange;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::LOCKS;
 use tollbook_tokens::files::SecretFileError;
+use tollbook_verify::progress;
+use tollbook_verify::trust::TrustArgs;
 
 use super::init::{address, listen, log_origin};
 use super::replayed::{applied_rows, missing_rows};
@@ -55,7 +58,8 @@ pub(super) struct BackupCreateArgs {
 
 /// Verify a backup's audit log, and check its state against it
 ///
-/// Needs no running node. Damaged payloads are named, but do not change the exit code.
+/// Needs no running node. Exits with 3 if records, state or payloads are damaged, and with 4 if a
+/// part cannot be checked.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
     tollbook backup verify /backups/2027-01-31 --trust trust.policy")]
@@ -63,9 +67,11 @@ pub(super) struct BackupVerifyArgs {
     /// Backup directory
     #[arg(value_name = "BACKUP")]
     backup: PathBuf,
-    /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
-    #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
+    /// Do not check the payloads, as for a copy that leaves them out on purpose
+    #[arg(long)]
+    no_payloads: bool,
 }
 
 /// Create a new cluster from a backup
@@ -205,19 +211,29 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
     match backup {
         BackupCommand::Create(BackupCreateArgs { backup, node }) => {
             let client = node.client()?;
-            let mut made = create(&client, &backup, note).map_err(|error| match error {
+            let mut made = create(&client, &backup, announce).map_err(|error| match error {
                 CreateError::Backup(error) => of_backup(error),
                 CreateError::Client(error) => Failure::Client(error),
             })?;
             record_completion(&client);
             // The trust file has just come from the node, so the report need not mention it.
             made.report.trust = None;
-            show(&backup, &made, output)
+            show(&backup, &made, &made.assess(), output)
         }
-        BackupCommand::Verify(BackupVerifyArgs { backup, trust }) => {
-            let mut read = backup::open_backup(&backup, trust).map_err(of_backup)?;
-            add_payloads(&backup, &mut read.report);
-            show(&backup, &read, output)
+        BackupCommand::Verify(BackupVerifyArgs { backup, trust, no_payloads }) => {
+            progress::step("verifying the backup");
+            let mut read = backup::open_backup(&backup, trust.trust.clone()).map_err(of_backup)?;
+            trust.qualify(&mut read.report);
+            if !no_payloads {
+                progress::step("checking the payloads");
+                add_payloads(&backup, &mut read.report);
+                require_payloads(&mut read.report);
+            }
+            let mut verdict = read.assess();
+            if no_payloads {
+                verdict.excluded("the payloads, because of `--no-payloads`");
+            }
+            show(&backup, &read, &verdict, output)
         }
         BackupCommand::Restore(restore) if restore.backup == Path::new("-") => {
             let (_folder, backup) = archive::unpack(std::io::stdin().lock())
@@ -226,6 +242,11 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
         }
         BackupCommand::Restore(restore) => self::restore(restore, output),
     }
+}
+
+/// Shows a step of a long command: in one changing line at a terminal, or else in its own.
+pub(super) fn announce(step: &str) {
+    if progress::is_visible() { progress::step(step) } else { note(step) }
 }
 
 /// Tells the node, so that `status` and `doctor` know the age of the last backup.
@@ -240,7 +261,12 @@ fn record_completion(client: &AdminClient) {
     }
 }
 
-fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Failure> {
+fn show(
+    root: &Path,
+    backup: &backup::Backup,
+    verdict: &Verdict,
+    output: Output,
+) -> Result<Exit, Failure> {
     let state = &backup.state;
     let taken = state.now();
     if state.plain_day_keys().any(|(.., key)| key.is_some()) {
@@ -288,8 +314,8 @@ fn show(root: &Path, backup: &backup::Backup, output: Output) -> Result<Exit, Fa
         ("active grants", shown.grants.to_string()),
     ];
     rows.extend(payloads.into_iter().flat_map(payload_rows));
-    rows.extend(shown.not_checked.iter().map(|line| ("not checked", line.clone())));
-    out::verdict(Exit::Done, out::object(output, &shown, &rows))
+    rows.extend(shown.not_checked.iter().map(|line| ("note", line.clone())));
+    out::checked(output, verdict, &shown, &rows)
 }
 
 /// The backup's log ID. The report has it only if the first record was read, which an incremental
@@ -307,6 +333,7 @@ pub(super) fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'st
 }
 
 fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
+    progress::step("verifying the backup");
     let mut backup = backup::open_backup(&restore.backup, restore.trust).map_err(of_backup)?;
     let later =
         LaterRecords { log: &restore.backup, signed: backup.signed(), legacy_secrets: None };
@@ -343,6 +370,7 @@ pub(super) fn create_cluster(
         accepts_loss: restore.accept_loss,
         replayed: &replayed,
     };
+    progress::step("restoring");
     let restoring = restore::restore(backup, with, &restore.dir, &config, warn);
     let restored = runtime()?.block_on(restoring).map_err(of_restore)?;
     let dir = Dir::at(&restore.dir);
@@ -531,14 +559,15 @@ pub(super) fn opens(
 pub(super) fn of_backup(error: BackupError) -> Failure {
     let (code, exit) = match error {
         BackupError::Dir(error) => return Failure::Dir(error),
-        BackupError::StateDiffers { .. } => ("TB-BACKUP-TAMPERED", Exit::Negative),
+        BackupError::Damaged { .. } | BackupError::StateDiffers { .. } => {
+            ("TB-BACKUP-TAMPERED", Exit::Negative)
+        }
         BackupError::AuditLog { ref report, .. } if report.exit_code(Strictness::Lenient) == 3 => {
             ("TB-BACKUP-TAMPERED", Exit::Negative)
         }
         BackupError::NodeLostRecords { .. } => ("TB-BACKUP-AHEAD", Exit::Negative),
         BackupError::Short => ("TB-BACKUP-SHORT", Exit::Temporary),
         BackupError::AuditLog { .. }
-        | BackupError::Damaged { .. }
         | BackupError::Gap
         | BackupError::Io { .. }
         | BackupError::NoState

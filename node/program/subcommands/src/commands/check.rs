@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 
 use tollbook_api::{CheckConfig, CheckSample, CheckSamples, CheckStatus, CheckTrial};
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::spelled_out;
 
 use super::destination::done;
@@ -199,9 +200,11 @@ fn report(trials: &[CheckTrial], output: Output) -> Result<Exit, Failure> {
             spelled_out(&out::or_dash(one.reason.as_deref())),
         ]
     });
-    let has_passed = trials.iter().all(|one| one.passed);
-    if has_passed && trials.iter().any(|one| one.decision == "failed") {
+    let wrong = trials.iter().filter(|one| !one.passed).count();
+    if wrong == 0 && trials.iter().any(|one| one.decision == "failed") {
         warn("large requests fail, so they are denied; lower `--max-size`, or raise the timeout");
     }
-    out::verdict(if has_passed { Exit::Done } else { Exit::Negative }, printed)
+    let mut verdict = Verdict::after(trials.len(), "give a good and a bad sample");
+    verdict.failed_times(wrong, "wrong decisions", "correct the decision point, or the sample");
+    out::verdict(&verdict, printed)
 }

@@ -92,7 +92,7 @@ fn check(asked: ConfigCheckArgs, output: Output) -> Result<Exit, Failure> {
     let is_wrong = findings.iter().any(|one| one.level == DiagnosisLevel::Error);
     let found = tollbook_api::Diagnoses { findings, notes: Vec::new() };
     let printed = doctor::print(&found, output, "the configuration is valid");
-    out::verdict(if is_wrong { Exit::Usage } else { Exit::Done }, printed)
+    out::exit_with(if is_wrong { Exit::Usage } else { Exit::Done }, printed)
 }
 
 fn show(asked: ConfigShowArgs, output: Output) -> Result<Exit, Failure> {

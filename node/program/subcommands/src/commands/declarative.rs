@@ -124,7 +124,7 @@ pub(super) fn plan(asked: PlanArgs, output: Output) -> Result<Exit, Failure> {
         Output::Table => out::text(&plan_text(&plan)),
         Output::Json | Output::Jsonl => out::json(&plan),
     };
-    out::verdict(exit, printed)
+    out::exit_with(exit, printed)
 }
 
 pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
@@ -150,7 +150,7 @@ pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
             "nothing has changed yet: this plan needs two-person approval; another approver must \
              run `tollbook approval approve {request}`"
         ));
-        return out::verdict(Exit::Temporary, printed);
+        return out::exit_with(Exit::Temporary, printed);
     }
     if !applied.plan.changes.is_empty() {
         note(if applied.plan.conflicts.is_empty() {
@@ -159,7 +159,7 @@ pub(super) fn apply(asked: ApplyArgs, output: Output) -> Result<Exit, Failure> {
             "applied all but the conflicts"
         });
     }
-    out::verdict(
+    out::exit_with(
         if applied.plan.conflicts.is_empty() { Exit::Done } else { Exit::NotFound },
         printed,
     )

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use tollbook_api::{Diagnoses, Diagnosis};
-use tollbook_base::text::shown;
+use tollbook_audit::verdict::Verdict;
+use tollbook_base::text::{plural, shown};
 use tollbook_control::doctor::check_directory;
 
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -40,7 +41,7 @@ pub(super) struct DoctorArgs {
 
 pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
     let dir = asked.node.local_dir();
-    note("checking the node, its peers and its upstream servers");
+    super::backup::announce("checking the node, its peers and its upstream servers");
     let answer = asked.node.client().and_then(|client| {
         let found: Diagnoses = client.get(&["doctor"])?;
         Ok((found, Some(client)))
@@ -79,8 +80,17 @@ pub(super) fn run(asked: DoctorArgs, output: Output) -> Result<Exit, Failure> {
             }
         }
     }
-    let exit = if findings.is_empty() { Exit::Done } else { Exit::Negative };
-    out::verdict(exit, print(&Diagnoses { findings, notes }, output, "no problems found"))
+    let verdict = assess(&findings);
+    if output == Output::Table && !findings.is_empty() {
+        note(&format!("{} found", plural(findings.len(), "problem")));
+    }
+    out::verdict(&verdict, print(&Diagnoses { findings, notes }, output, "no problems found"))
+}
+
+fn assess(findings: &[Diagnosis]) -> Verdict {
+    let mut verdict = Verdict::after(1, "name a node");
+    verdict.failed_times(findings.len(), "problems", "resolve each problem as its line says");
+    verdict
 }
 
 /// Prints findings, or `if_none`.

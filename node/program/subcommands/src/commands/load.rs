@@ -162,7 +162,6 @@ fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     let measured = runtime.block_on(tollbook_load::run(&asked, &mut |news: &LoadProgress| {
         told.tell(news);
     }));
-    told.end();
     // Do not wait for threads that are still running after a second stop signal.
     runtime.shutdown_background();
     let report = measured.map_err(of_load)?;
@@ -180,7 +179,7 @@ fn measure(run: &LoadRunArgs, output: Output) -> Result<Exit, Failure> {
     }
     report.warnings().iter().for_each(|warning| warn(warning));
     let exit = if report.is_good() { Exit::Done } else { Exit::Negative };
-    out::verdict(exit, print(&report, comparison.as_ref(), output))
+    out::exit_with(exit, print(&report, comparison.as_ref(), output))
 }
 
 fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
@@ -197,7 +196,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
         if let Some(promised) = promised {
             promised.keep(&page::of_run(&one, comparison.as_ref()))?;
         }
-        return out::verdict(Exit::Done, print(&one, comparison.as_ref(), output));
+        return out::exit_with(Exit::Done, print(&one, comparison.as_ref(), output));
     };
     let other = read(path)?;
     let last = |report: &LoadReport| report.endpoints.last().cloned();

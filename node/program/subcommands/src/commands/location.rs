@@ -60,7 +60,7 @@ impl NodeLocation {
             place.addr = SavedLogins::find(variable).and_then(|saved| saved.latest_address());
         }
         let (base, trust) = place.base()?;
-        Ok(AdminClient::new(base, trust)?)
+        Ok(AdminClient::new(base, trust)?.with_progress(tollbook_verify::calls::show_progress))
     }
 
     /// Adds the environment (`TOLLBOOK_ADDR`, `TOLLBOOK_DIR`, `TOLLBOOK_TOKEN_FILE`,

@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use tollbook_api as api;
+use tollbook_audit::verdict::Verdict;
 use tollbook_hooks::HookClient;
 use tollbook_verify::out::{self, table_text};
 pub(super) use tollbook_verify::out::{message, note, warn};
@@ -45,9 +46,38 @@ pub(super) fn list<T: Serialize>(
     Ok(out::list(output, items, heads, row)?)
 }
 
+/// Ends a command that checks something: says what to do unless it has passed.
+pub(super) fn verdict(verdict: &Verdict, printed: Result<(), Failure>) -> Result<Exit, Failure> {
+    let exit = exit_with(verdict.into(), printed)?;
+    out::next_step(verdict);
+    Ok(exit)
+}
+
+/// Prints a check's result, then `rows`, then what it has not found to be right.
+pub(super) fn checked<T: Serialize>(
+    output: Output,
+    verdict: &Verdict,
+    item: &T,
+    rows: &[(&'static str, String)],
+) -> Result<Exit, Failure> {
+    let result = verdict.conclusion().name();
+    let rows = [&[("result", result.to_owned())], rows, &verdict.rows()].concat();
+    let item = CheckedItem { result, item, next_step: verdict.next_step() };
+    self::verdict(verdict, object(output, &item, &rows))
+}
+
+#[derive(Serialize)]
+struct CheckedItem<'a, T> {
+    result: &'static str,
+    #[serde(flatten)]
+    item: &'a T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_step: Option<&'a str>,
+}
+
 /// Returns `exit` even if stdout was closed, so that a closed pipe does not hide a command's
 /// result.
-pub(super) fn verdict(exit: Exit, printed: Result<(), Failure>) -> Result<Exit, Failure> {
+pub(super) fn exit_with(exit: Exit, printed: Result<(), Failure>) -> Result<Exit, Failure> {
     match printed {
         Ok(()) | Err(Failure::Closed) => Ok(exit),
         Err(failure) => Err(failure),

@@ -158,7 +158,7 @@ fn test(text: &str, owner: &str, groups: &[String], output: Output) -> Result<Ex
         [Some(one.server), one.policy, one.rule.as_deref()].map(out::or_dash).into()
     });
     let has_any = all.iter().any(|one| one.policy.is_some());
-    out::verdict(if has_any { Exit::Done } else { Exit::Negative }, printed)
+    out::exit_with(if has_any { Exit::Done } else { Exit::Negative }, printed)
 }
 
 fn read(path: &Path) -> Result<String, Failure> {

@@ -1,12 +1,15 @@
 //! `tollbook status`: a health summary of a node and its cluster.
 
 use clap::Args;
+use serde::Serialize;
 
-use tollbook_api::{ArchiveHealth, ClusterHealth, NodeHealth};
+use tollbook_api::{ArchiveHealth, ClusterHealth, NodeHealth, Notice};
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::{plural, shown};
 use tollbook_base::units::approximate_size;
 
 use super::{Exit, Failure, NodeArgs, Output, cluster, doctor, out};
+use crate::client::ClientError;
 
 /// Show the health of a node and its cluster
 ///
@@ -20,13 +23,40 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) fn run(asked: StatusArgs, output: Output) -> Result<Exit, Failure> {
-    let health: ClusterHealth = asked.node.client()?.get(&["health"])?;
-    let exit = if health.degraded { Exit::Negative } else { Exit::Done };
-    let printed = match output {
-        Output::Json | Output::Jsonl => out::json(&health),
-        Output::Table => print(&health),
+    let client = asked.node.client()?;
+    let health: ClusterHealth = client.get(&["health"])?;
+    let mut notices: Vec<Notice> = match client.get(&["notices"]) {
+        // The role `monitor` may not read them.
+        Err(ClientError::Problem(_)) => Vec::new(),
+        notices => notices?,
     };
-    out::verdict(exit, printed)
+    notices.retain(|notice| health.findings.iter().all(|it| it.check != notice.check));
+    let mut verdict =
+        Verdict::after(health.nodes.len(), "wait until the node has joined a cluster");
+    if health.degraded {
+        verdict.failed(
+            "the cluster is degraded",
+            "resolve the errors above, and run `tollbook doctor`",
+        );
+    }
+    let printed = match output {
+        Output::Json | Output::Jsonl => {
+            out::json(&ShownStatus { health: &health, notices: &notices })
+        }
+        Output::Table => print(&health).and_then(|()| notices.iter().try_for_each(print_notice)),
+    };
+    out::verdict(&verdict, printed)
+}
+
+#[derive(Serialize)]
+struct ShownStatus<'a> {
+    #[serde(flatten)]
+    health: &'a ClusterHealth,
+    notices: &'a [Notice],
+}
+
+fn print_notice(notice: &Notice) -> Result<(), Failure> {
+    out::line(&shown(&format!("notice[{}]: {}", notice.check, notice.message), 2000))
 }
 
 fn print(health: &ClusterHealth) -> Result<(), Failure> {

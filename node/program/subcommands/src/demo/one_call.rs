@@ -32,7 +32,7 @@ pub(super) fn first_denied(trial: &DevGateway, dir: &Path) -> io::Result<String>
                  $ tollbook audit show {}\n",
                 row.call
             );
-            text.extend(story(&row, None).lines().map(|line| format!("  {line}\n")));
+            text.extend(story(&row, None, None).lines().map(|line| format!("  {line}\n")));
         }
         Ok(())
     });

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use tollbook_audit::hex;
 use tollbook_audit::limits::{CHECK_REASON_BYTES_MAX, CHECKS_MAX, MARKS_MAX};
-use tollbook_audit::record::{RecordedChecks, RecordedContext, Verdict};
+use tollbook_audit::record::{RecordedChecks, RecordedContext, RecordedDecision};
 
 use super::rulings::cause_ruling;
 use super::{DenialDetails, EvaluatedElement};
@@ -48,8 +48,8 @@ fn uses_until(parts: &IntentParts, call: CallId) -> impl Iterator<Item = &MarkUs
 }
 
 impl<'a> FactTexts<'a> {
-    pub(super) fn new(facts: &'a RuleFacts, verdict: &Verdict<'_>, now: Micros) -> Self {
-        let is_admitted = matches!(verdict, Verdict::Allow);
+    pub(super) fn new(facts: &'a RuleFacts, verdict: &RecordedDecision<'_>, now: Micros) -> Self {
+        let is_admitted = matches!(verdict, RecordedDecision::Allow);
         let left = facts.marks.iter().filter(|_| is_admitted).flat_map(|it| left_at(it, now));
         let marks = left.map(|(hash, until)| (hex(&hash.0), until.0)).collect();
         Self { facts, key: facts.marks.as_ref().map(|it| hex(&it.key)), marks }

@@ -406,7 +406,7 @@ fn readable(
     let json = json::parse(arguments?, &ANY_SIZE).ok().filter(|_| !tool.ends_with(CUT));
     let json = json.ok_or(UncheckedReason::Unreadable)?;
     if rules.policy.own().reads_omitted(tool, json.root()) {
-        return Err(UncheckedReason::NotCaptured);
+        return Err(UncheckedReason::Omitted);
     }
     Ok(json)
 }

@@ -151,7 +151,7 @@ fn what_no_call_had_is_untested_unless_the_auditor_expects_that() {
     ] {
         let population = Population { absent: vec![absent.to_owned()], ..Population::default() };
         let paper = tested(&s, &[&export], &tools, &population).unwrap();
-        assert_eq!(paper.result().0, expected, "{tools} {absent}: {paper:?}");
+        assert_eq!(paper.result(), expected, "{tools} {absent}: {paper:?}");
         // The gateway's own policy does not know these tools, which is the only warning.
         let warnings = paper.basis.iter().filter(|(label, _)| *label == "warning");
         assert_eq!(warnings.count(), 1, "{:?}", paper.basis);
@@ -177,7 +177,7 @@ fn a_chain_of_logs_is_tested_as_one_and_its_gap_is_reported() {
     let result = |exports: &[&Path], since, until| {
         let population = Population { since, until, ..Population::default() };
         let paper = tested(&s, exports, &duties("args.to"), &population).unwrap();
-        format!("{}: {}", paper.result().0, paper.gaps.join("; "))
+        format!("{}: {}", paper.result(), paper.gaps.join("; "))
     };
     assert_eq!(result(&[&earlier], None, None), "passed: ");
     assert_eq!(result(&[&later, &earlier], Some(START), Some(START + HOUR / 2)), "passed: ");

@@ -26,7 +26,7 @@ fn calls_under_a_guardrail_and_after_its_removal_are_confirmed() {
     s.log.admin(("guardrails_set", "all", "cap"), 0, &[("policies", "cap", "")]);
     s.run(call("refund", r#"{"amount":60}"#));
     let (report, found) = s.recheck(None);
-    assert_eq!((report.exit_code(), found.len()), (0, 0), "{report}");
+    assert_eq!((report.assess().exit_code(), found.len()), (0, 0), "{report}");
     assert_eq!(report.totals.unwrap().confirmed, 2);
 }
 
@@ -35,7 +35,7 @@ fn a_call_that_skipped_a_guardrail_is_found() {
     let (mut s, _) = guarded();
     let id = s.run(call("refund", SMALL));
     let (report, found) = s.recheck(None);
-    assert_eq!((report.exit_code(), &*found[0].call), (3, &*id));
+    assert_eq!((report.assess().exit_code(), &*found[0].call), (3, &*id));
     assert!(found[0].reason.contains("skipped the guardrail `cap`"), "{}", found[0]);
 }
 

@@ -72,7 +72,7 @@ fn group_changes_and_the_change_to_summer_time_are_confirmed() {
     let (report, found) = Scenario::with_inputs().recheck(None);
     let totals = report.totals.as_ref().unwrap();
     assert_eq!((totals.confirmed, totals.denied), (6, 2), "{found:?}");
-    assert_eq!(report.exit_code(), 0, "{report}");
+    assert_eq!(report.assess().exit_code(), 0, "{report}");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn the_recorded_offset_counts_even_if_the_zone_rules_differ_today() {
     let time = "2027-03-29T16:30:00+01:00";
     s.wait_until(time);
     s.run(at(time));
-    assert_eq!(s.recheck(None).0.exit_code(), 0);
+    assert_eq!(s.recheck(None).0.assess().exit_code(), 0);
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn assert_result(s: &mut Scenario, call: TestCall<'_>, kind: Option<ViolationKin
     let (report, mut found) = s.recheck(None);
     let all = Vec::from_iter(found.iter().map(|it| (&it.call, it.kind)));
     assert_eq!(all, Vec::from_iter(kind.map(|kind| (&id, kind))), "{report} {found:?}");
-    assert_eq!(report.exit_code(), kind.map_or(0, |_| 3), "{report}");
+    assert_eq!(report.assess().exit_code(), kind.map_or(0, |_| 3), "{report}");
     found.pop().map(|it| it.reason).unwrap_or_default()
 }
 
@@ -175,7 +175,7 @@ fn without_the_right_key_or_the_sets_records_no_call_is_confirmed_or_blamed() {
         s.run(call("send", r#"{"to":"eve@example.com"}"#));
         let export = s.export(grant);
         let (report, _) = s.check(&export, has_identity);
-        assert_eq!((report.exit_code(), reasons(&report)), (4, vec![reason]));
+        assert_eq!((report.assess().exit_code(), reasons(&report)), (4, vec![reason]));
         assert_eq!(report.totals.unwrap().unchecked, 2);
     }
 }

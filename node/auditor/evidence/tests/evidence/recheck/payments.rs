@@ -79,7 +79,7 @@ fn only_a_whole_log_proves_that_a_check_was_enforced() {
     s.log.admin(("check_put", "pdp", "pdp"), 0, &[("mode", "", "enforce")]);
     send(&mut s, &[("pdp", "would_deny")]);
     assert!(s.recheck(None).1[0].reason.contains("was enforced"));
-    assert_eq!(s.recheck(Some(super::ANNA)).0.exit_code(), 4);
+    assert_eq!(s.recheck(Some(super::ANNA)).0.assess().exit_code(), 4);
 }
 
 #[test]

@@ -324,13 +324,13 @@ fn correct_ledgers_pass_and_none_with_a_fault_does() {
         let accounts = Accounts::generate(&mut dice);
         let export = accounts.export(dir.path(), &recipient);
         for paper in accounts.papers(&export, &key, &rule) {
-            assert_eq!(paper.result().0, "passed", "seed {seed}: {paper:#?}\n{}", accounts.file());
+            assert_eq!(paper.result(), "passed", "seed {seed}: {paper:#?}\n{}", accounts.file());
         }
         for fault in FAULTS {
             let (mut faulty, dir) = (accounts.clone(), TempDir::new().unwrap());
             let own = faulty.plant(fault, &mut dice).then(|| faulty.export(dir.path(), &recipient));
             let papers = faulty.papers(own.as_ref().unwrap_or(&export), &key, &rule);
-            let [of_ledger, of_rule] = papers.each_ref().map(|paper| paper.result().0 == "passed");
+            let [of_ledger, of_rule] = papers.each_ref().map(|paper| paper.result() == "passed");
             let has_passed = if matches!(fault, Fault::OverCap | Fault::OwnVendor) {
                 of_rule
             } else {

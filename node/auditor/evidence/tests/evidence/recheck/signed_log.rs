@@ -14,8 +14,8 @@ use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name
 use tollbook_audit::note::LogKey;
 use tollbook_audit::record::{
     AdminRecord, GenesisRecord, IntentRecord, Manifest, ManifestTool, OutcomeRecord, PayloadRef,
-    PolicyRef, RecordVersion, RecordedContext, RecordedInputs, RecordedPayload, ReplyInspection,
-    Reservation, TextRecord, Verdict,
+    PolicyRef, RecordVersion, RecordedContext, RecordedDecision, RecordedInputs, RecordedPayload,
+    ReplyInspection, Reservation, TextRecord,
 };
 use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex, text_chunks};
@@ -263,7 +263,8 @@ impl SignedLog {
         let keys: Vec<&str> = keys.map(String::as_str).collect();
         let ((owner, gs), (revision, digest)) = (self.next_gs(call.grant), self.policy.clone());
         let definition = self.definitions.get(call.tool).cloned();
-        let denied = Verdict::Deny { rule: "/default", pointer: None, reason: None, message: None };
+        let denied =
+            RecordedDecision::Deny { rule: "/default", pointer: None, reason: None, message: None };
         let stored = RecordedPayload::Stored(PayloadRef::new(0, 0, b"ciphertext"));
         let claims_opening = Openings::new(&[9; 32], &id).of("claims");
         let claims = call.claims.map(|text| commit(&claims_opening, text.as_bytes()));
@@ -279,7 +280,7 @@ impl SignedLog {
             method: call.method.unwrap_or("tools/call"),
             tool: call.method.is_none().then_some(call.tool),
             tool_definition: definition.as_deref(),
-            verdict: if call.is_denied { denied } else { Verdict::Allow },
+            verdict: if call.is_denied { denied } else { RecordedDecision::Allow },
             policy: Some(PolicyRef { name: "main", revision, digest: &digest }),
             grant_revision: 1,
             server_revision: 1,
@@ -396,7 +397,8 @@ impl SignedLog {
         self.payloads.flush().expect("the folder is writable");
         let mut query = EvidenceQuery::new(grant, None, None).expect("the query has no times");
         query.until = self.until;
-        let staged = stage_export(&self.dir, out, &query, &VerifyOptions::default(), &mut |_| ());
+        let staged =
+            stage_export(&self.dir, out, &query, &VerifyOptions::default(), &mut |_| (), &mut ());
         let mut staged = staged.expect("the log can be exported");
         let recipients = Recipients::parse([recipient]).expect("it is an age key");
         let plaintext = File::open(self.dir.join("plaintext")).expect("it was just written");

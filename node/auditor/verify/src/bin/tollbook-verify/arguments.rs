@@ -5,37 +5,23 @@ use std::path::PathBuf;
 
 use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
 
-use tollbook_audit::dir::{self, VerifyOptions, terminal_progress_bar};
+use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::Depth;
 use tollbook_report::{EvidenceQuery, Format};
 use tollbook_verify::folder::LogChoiceArgs;
+use tollbook_verify::report::ReportChoices;
+use tollbook_verify::trust::TrustArgs;
 
 use crate::commands::LogDirArgs;
 
 /// A parsed command line.
 pub(crate) enum Task {
-    Export {
-        dir: LogDirArgs,
-        out: PathBuf,
-        wanted: EvidenceQuery,
-        options: VerifyOptions,
-    },
+    Export { dir: LogDirArgs, out: PathBuf, wanted: EvidenceQuery, options: VerifyOptions },
     Help,
     Proof(ProofTask),
-    Report {
-        dir: LogDirArgs,
-        wanted: EvidenceQuery,
-        format: Format,
-        identity: Option<PathBuf>,
-        options: VerifyOptions,
-    },
-    Verify {
-        dir: LogDirArgs,
-        options: VerifyOptions,
-        strictness: Strictness,
-        json: bool,
-    },
+    Report { dir: LogDirArgs, choices: ReportChoices },
+    Verify { dir: LogDirArgs, options: VerifyOptions, strictness: Strictness, json: bool },
     Version,
 }
 
@@ -169,8 +155,7 @@ impl ProofOptions {
 
 fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut dir: Option<PathBuf> = None;
-    let mut options =
-        VerifyOptions { progress: terminal_progress_bar(), ..VerifyOptions::default() };
+    let mut options = TrustArgs::default().options();
     let mut strictness = Strictness::Lenient;
     let mut json = false;
     let mut log = LogChoiceArgs::default();
@@ -191,6 +176,7 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
             Long("strict") => strictness = Strictness::Strict,
             Long("to") => options.to = Some(args.value()?.parse()?),
             Long("trust") => once(&mut options.trust, args.value()?)?,
+            Long("trust-included") => options.needs_own_trust = false,
             Value(value) => once(&mut dir, value)?,
             Short(_) | Long(_) => return Err(arg.unexpected()),
         }
@@ -215,7 +201,8 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
 }
 
 fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut options = VerifyOptions::default();
+    let mut options = TrustArgs::default().options();
+    let mut skips_recheck = false;
     let (mut dir, mut out) = (None::<PathBuf>, None::<PathBuf>);
     let (mut identity, mut log) = (None::<PathBuf>, LogChoiceArgs::default());
     let [mut grant, mut user, mut from, mut to, mut format] = [const { None::<String> }; 5];
@@ -230,8 +217,10 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
             Long("known") => once(&mut options.known, args.value()?)?,
             Long("identity") | Short('i') if is_report => once(&mut identity, args.value()?)?,
             Long("log-id") => once(&mut log.log_id, args.value()?.string()?)?,
+            Long("no-recheck") if is_report => skips_recheck = true,
             Long("until" | "to") => once(&mut to, args.value()?.string()?)?,
             Long("trust") => once(&mut options.trust, args.value()?)?,
+            Long("trust-included") => options.needs_own_trust = false,
             Long("user") => once(&mut user, args.value()?.string()?)?,
             Value(value) if dir.is_none() => once(&mut dir, value)?,
             Value(value) if !is_report => once(&mut out, value)?,
@@ -246,7 +235,8 @@ fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Err
     let format = format.ok_or("`--format` must be text, csv, json or html")?;
     match (dir.map(|dir| LogDirArgs { dir, log }), out) {
         (Some(dir), None) if is_report => {
-            Ok(Task::Report { dir, wanted, format, identity, options })
+            let choices = ReportChoices { wanted, options, format, identity, skips_recheck };
+            Ok(Task::Report { dir, choices })
         }
         (Some(dir), Some(out)) => Ok(Task::Export { dir, out, wanted, options }),
         (_, _) if is_report => Err("`report` needs exactly one directory".into()),

@@ -101,7 +101,7 @@ pub(crate) fn run() -> Result<Exit, CommandFailure> {
     match command {
         VerifierCommand::Access { of, time, format } => {
             let (at, folder) = (time.read()?, of.open()?);
-            let history = history_of(folder.path())?;
+            let history = history_of(&folder)?;
             folder.note_unverified(EXECUTABLE);
             let format = format.unwrap_or_else(|| output.into());
             access::print(&history, at.unwrap_or_else(|| history.end()), format)

@@ -15,9 +15,11 @@ use lexopt::Parser;
 
 use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, VerifyOptions};
 use tollbook_audit::report::Strictness;
-use tollbook_report::{EvidenceQuery, ExportError};
+use tollbook_audit::verdict::Verdict;
+use tollbook_evidence::recheck::RecheckSurvey;
+use tollbook_report::{Evidence, EvidenceQuery, ExportError, stage_export};
 use tollbook_verify::failure::{CommandFailure, Exit};
-use tollbook_verify::{out, report};
+use tollbook_verify::{out, progress, report};
 
 use self::arguments::{DisclosedValue, ProofTask, Task, parse};
 
@@ -47,7 +49,10 @@ Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--stri
   DIR           a node's data directory or its log/, a backup, an export, or a downloaded
                 archive; only `attach` writes to it
   --log-id ID   the audit log to read, if DIR is an archive that has several
-  --trust FILE  the trusted keys (C2SP tlog-policy); default: DIR/trust.policy
+  --trust FILE  your own copy of the trusted keys (C2SP tlog-policy); only a node's data
+                directory verifies without it
+  --trust-included
+                accept DIR/trust.policy, although it does not prove who signed the records
   --known CHECKPOINT
                 a signed checkpoint that you saved earlier; the log must extend it
   --archive DIR the archive of pruned segments, to verify together with the log
@@ -81,6 +86,7 @@ Otherwise it has the whole log, and the period applies to the report.
   --format F    text, csv, json or html; default: text
   --identity FILE
                 the age key that decrypts an export's payloads, for the report's recheck
+  --no-recheck  leave the recheck out of the report, and out of its exit code
 
 prove: print an inclusion proof for one record: the intent of a call, or the record at an index.
 consistency: print a proof that the log extends CHECKPOINT; without one, the first request for a
@@ -97,8 +103,8 @@ attach: add a witness's signature to the log's checkpoint.
 Example:
   tollbook-verify evidence --trust my-trust.policy --known my-earlier-checkpoint
 
-Exit codes: 0 valid or exceptions, 2 usage, 3 tampered, diverged or violated, 4 incomplete or
-unreadable.
+Exit codes: 0 valid or exceptions, 2 usage, 3 tampered, diverged, damaged or violated,
+4 incomplete or unreadable.
 ";
 
 fn main() -> ExitCode {
@@ -139,31 +145,26 @@ fn report_failure(failure: &CommandFailure) -> ExitCode {
     }
 }
 
-fn print_note(evidence: &tollbook_report::Evidence) {
-    if let Some(note) = evidence.note() {
-        drop(writeln!(io::stderr(), "note: {note}"));
-    }
-}
-
 fn export(
     dir: &Path,
     out: &Path,
     wanted: &EvidenceQuery,
     options: &VerifyOptions,
-) -> Result<tollbook_report::Evidence, ExportError> {
-    let mut staged = tollbook_report::stage_export(dir, out, wanted, options, &mut |_| ())?;
-    report::add_recheck(&mut staged);
-    staged.finish()
+) -> Result<(Evidence, Verdict), ExportError> {
+    let mut survey = RecheckSurvey::default();
+    progress::step("copying the records");
+    let mut staged = stage_export(dir, out, wanted, options, &mut |_| (), &mut survey)?;
+    let verdict = report::add_recheck(&mut staged, survey, options);
+    Ok((staged.finish()?, verdict))
 }
 
 fn answer(asked: Task) -> Result<ExitCode, CommandFailure> {
     Ok(match asked {
         Task::Export { dir, out, wanted, options } => {
             match export(dir.open()?.path(), &out, &wanted, &options) {
-                Ok(evidence) => {
-                    print_note(&evidence);
-                    let report = evidence.verification();
-                    print(&report.to_string(), report.exit_code(Strictness::Lenient))
+                Ok((evidence, verdict)) => {
+                    evidence.note().inspect(|note| out::note(&format!("note: {note}")));
+                    out::verdict(&verdict, report::print_export(&evidence, &verdict))?.into()
                 }
                 Err(ref error @ ExportError::NotVerified(ref report)) => {
                     failed(error, report.exit_code(Strictness::Lenient))
@@ -173,20 +174,11 @@ fn answer(asked: Task) -> Result<ExitCode, CommandFailure> {
         }
         Task::Help => print(HELP, 0),
         Task::Proof(asked) => answer_proof(asked)?,
-        Task::Report { dir, wanted, format, identity, options } => {
-            let folder = dir.open()?;
-            let evidence = report::prepare(&folder, &wanted, &options, identity.as_deref())?;
-            if let Some(error) = evidence.ambiguity() {
-                return Ok(failed(error, 4));
-            }
-            print_note(&evidence);
-            let code = evidence.verification().exit_code(Strictness::Lenient);
-            code_of(evidence.write(format, &mut io::stdout().lock()), code)
-        }
+        Task::Report { dir, choices } => report::run(&dir.open()?, &choices)?.into(),
         Task::Verify { dir, options, strictness, json } => {
             let report = dir.log.verify(&dir.dir, &options)?;
             let text = if json { report.to_json() + "\n" } else { report.to_string() };
-            print(&text, report.exit_code(strictness))
+            out::verdict(&report.assess(strictness), out::text(&text))?.into()
         }
         Task::Version => print(concat!("tollbook-verify ", env!("CARGO_PKG_VERSION"), "\n"), 0),
     })
@@ -274,12 +266,8 @@ fn failed(error: &dyn Error, code: u8) -> ExitCode {
 }
 
 fn finish(to: &mut impl Write, text: &str, code: u8) -> ExitCode {
-    let written = to.write_all(text.as_bytes()).and_then(|()| to.flush());
-    code_of(written, code)
-}
-
-fn code_of(written: io::Result<()>, code: u8) -> ExitCode {
-    match written {
+    progress::clear();
+    match to.write_all(text.as_bytes()).and_then(|()| to.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             let said = writeln!(io::stderr(), "cannot write the complete output: {error}");
             // If stderr fails too, the exit code alone reports the failure.

@@ -216,7 +216,7 @@ impl World {
         let payloads = format!("--payloads --recipient {RECIPIENT} --token-file ~/ida");
         self.json(&format!("audit export ~/n0 ~/{folder} {filter} {payloads}"));
         let (_, out, _) =
-            self.run(&format!("audit recheck ~/{folder} --identity ~/key --output json"));
+            self.run(&format!("audit recheck ~/{folder} -i ~/key --trust-included --output json"));
         let report: Value = out.parse().unwrap();
         assert_eq!(report["calls"]["violating"], 0, "{report}");
         report

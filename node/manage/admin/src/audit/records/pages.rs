@@ -12,8 +12,9 @@ use tollbook_audit::Micros;
 use tollbook_audit::dir::{LogFolder, Records};
 use tollbook_evidence::fields::RecordFields;
 
-use super::{Filter, RecordQueryParams, push_line, record_read_access};
+use super::{Filter, RecordQueryParams, record_read_access};
 use crate::AdminContext;
+use crate::audit::streaming::push_line;
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
@@ -37,14 +38,15 @@ pub(crate) async fn page(
             reason: "`limit` must be 1 to 500, and `follow` and `last` are not allowed".to_owned(),
         });
     }
-    let permit =
-        Arc::clone(&context.readers).try_acquire_owned().map_err(|_| AdminApiError::ReadersBusy)?;
+    let open = context.readers.open(&admin.0)?;
     let (filter, size) = Filter::of(&context, asked).await?;
     record_read_access(&context, &admin, query.unwrap_or_default()).await;
     let held = context.audit_log.cluster.reach().borrow().from;
+    let turn = open.turn().await;
     let page = respond::blocking(move || {
-        let _permit = permit;
-        read(&context.audit_log.whole_log(), &filter, (held, size), limit)
+        let _held = (open, turn);
+        let page = read(&context.audit_log.whole_log(), &filter, (held, size), limit);
+        page.inspect_err(|error| context.audit_log.damage.note(error))
     });
     respond::object(
         StatusCode::OK,

@@ -1,17 +1,16 @@
 //! Searches the audit log for the labelled data that a user's agents read before a call.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_api::{LabelledSource, LabelledSources};
 use tollbook_evidence::calls::{self, CallFilter, CallLine, CallQuery, CallRow, CallsError};
 use tollbook_state::Micros;
 
+use crate::AdminContext;
 use crate::audit::log_search;
 use crate::web::problem::AdminApiError;
 use crate::web::respond;
-use crate::{AdminContext, READERS};
 
 /// Label counters cover the current hour and the 24 before it.
 const SOURCES_PERIOD_US: u64 = 25 * 3_600_000_000;
@@ -24,11 +23,8 @@ pub(super) async fn read_before(
     user: String,
     time: Micros,
 ) -> Result<LabelledSources, AdminApiError> {
-    // Users leave half of the readers to administrators and auditors.
-    let permit = Arc::clone(&context.readers).try_acquire_owned().ok();
-    let permit = permit
-        .filter(|_| context.readers.available_permits() >= READERS / 2)
-        .ok_or(AdminApiError::ReadersBusy)?;
+    // All users count as one caller, so that they leave room for administrators and auditors.
+    let read = context.readers.open("")?;
     let query = CallQuery {
         filter: CallFilter {
             selected_user: log_search::select_user(context, Some(&user)).await?,
@@ -45,8 +41,10 @@ pub(super) async fn read_before(
     let has_whole_log = context.audit_log.cluster.reach().borrow().whole;
     let (mut log, clock) = (log_search::open(context).await?, context.identity.clock);
     let deadline = clock.moment().after(SOURCES_WITHIN);
+    let turn = read.turn().await;
     respond::blocking(move || {
-        let (_permit, mut found) = (permit, LabelledSources::default());
+        let _held = (read, turn);
+        let mut found = LabelledSources::default();
         let searched = calls::search(&mut log, &query, None, &mut |line| {
             match line {
                 CallLine::Call(call) => add(&mut found.sources, *call),

@@ -15,7 +15,7 @@ use tollbook_audit::{Head, hex};
 use tollbook_state::command::SIGNED_BACKUPS;
 use tollbook_state::{State, digest_of_objects};
 
-use super::{BackupError, io_error, segment_path, signed, size, unrecorded};
+use super::{BackupError, io_error, segment_path, size, unrecorded};
 
 /// The fields of an `admin` record that describe the changed object.
 #[derive(Deserialize)]
@@ -58,7 +58,7 @@ pub(super) fn check(
         let what = format!("the state's record count is {counted}, but the audit log's is {held}");
         return Err(BackupError::StateDiffers { what });
     }
-    let signed = signed(report);
+    let signed = report.signed();
     // A `prune` record replaces earlier records only if they are gone, and only if it is signed.
     let is_pruned = report.first_record > 0 && earlier.is_none();
     let records = Records::open(root, earlier.map_or(0, size));

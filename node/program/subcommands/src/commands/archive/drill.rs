@@ -1,7 +1,7 @@
 //! `tollbook archive drill`: restores into a temporary node, verifies and rechecks. The node has no
 //! listener and none of the production settings, so it uploads, starts and sends nothing.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,20 +9,22 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use tollbook_archive::UnpackPurpose;
-use tollbook_audit::dir::VerifyOptions;
+use tollbook_audit::verdict::{Conclusion, Verdict};
 use tollbook_base::clock::Clock;
 use tollbook_base::times::time;
 use tollbook_daemon::offline::replay::MissingChange;
-use tollbook_evidence::recheck::{self, RecheckEvent, RecheckTotals};
+use tollbook_evidence::recheck::{self, RecheckEvent, RecheckReport};
+use tollbook_verify::progress;
+use tollbook_verify::trust::TrustArgs;
 
 use super::source::{ArchiveSourceArgs, OpenedArchive, RestoreWishes, texts};
 use super::work_folder::temporary_folder;
-use super::{ArchiveConfigArgs, exit_of};
+use super::{ArchiveConfigArgs, add_problems};
 use crate::commands::audit::BackupKeyArgs;
 use crate::commands::backup::{origin, restore_temporarily};
 use crate::commands::replayed::missing_rows;
 use crate::commands::run::failure;
-use crate::commands::{Exit, Failure, Output, note, out, warn};
+use crate::commands::{Exit, Failure, Output, note, out};
 
 /// Further violations are only counted.
 const VIOLATIONS_NAMED_MAX: usize = 20;
@@ -35,9 +37,8 @@ pub(in crate::commands) struct DrillArgs {
     settings: ArchiveConfigArgs,
     #[command(flatten)]
     key: BackupKeyArgs,
-    /// Trust file with the accepted signing keys [default: the archive's own]
-    #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 #[derive(Serialize)]
@@ -68,7 +69,7 @@ struct DataAtRisk {
 
 pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
     let began = Instant::now();
-    let archive = args.source.open(args.settings.config.as_deref(), args.trust.clone())?;
+    let archive = args.source.open(args.settings.config.as_deref(), args.trust.trust.clone())?;
     note("step 1 of 3: restoring into a temporary node");
     let mut problems = Vec::new();
     let at_risk = restore(&archive, &args.key, &mut problems)?;
@@ -81,12 +82,28 @@ pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
 
     note("step 3 of 3: rechecking the calls");
     problems.extend(texts(&unpacked.problems));
-    let totals = recheck_calls(folder.path(), &args.key, args.trust, &mut problems)?;
-    let mut not_checked = backup.not_checked();
+    let recheck = recheck_calls(folder.path(), &args.key, &args.trust, &mut problems)?;
+    let totals = recheck.totals.clone().unwrap_or_default();
+    let mut verdict = Verdict::after(backup.signed(), "wait for the first upload");
+    add_problems(&mut verdict, &problems);
     if !args.key.is_given() {
-        let text = "the credentials and the calls' arguments, which need `--recovery-key`";
-        not_checked.push(text.to_owned());
+        let what = "the credentials and the calls' arguments";
+        verdict.unchecked(what, "pass the recovery key with `--recovery-key FILE`");
     }
+    let advice = "check `archive.keys_url`, and that the key is this cluster's current one";
+    let lost = at_risk.lost_credentials.len() + at_risk.servers_without_definition.len();
+    verdict.unchecked_times(
+        lost,
+        "credentials and server definitions that were not restored",
+        advice,
+    );
+    verdict.join(recheck.assess_archive());
+    let mut notes = backup.not_checked();
+    notes.extend(totals.reasons.iter().map(|(reason, of)| {
+        format!("calls not checked in full: {}, because {}", of.calls, reason.explanation())
+    }));
+    let unchecked = verdict.parts(Conclusion::Incomplete).map(String::from);
+    let not_checked = notes.iter().cloned().chain(unchecked).collect();
     let tenths = |time: Duration| (time.as_secs_f64() * 10.0).round() / 10.0;
     let result = DrillResult {
         log: origin(&backup),
@@ -101,7 +118,7 @@ pub(super) fn run(args: DrillArgs, output: Output) -> Result<Exit, Failure> {
         problems,
         not_checked,
     };
-    out::verdict(exit_of(&result.problems), out::object(output, &result, &rows(&result)))
+    out::checked(output, &verdict, &result, &rows(&result, &notes))
 }
 
 /// Restores as `archive restore --recent` does.
@@ -129,35 +146,24 @@ fn restore(
 fn recheck_calls(
     folder: &Path,
     key: &BackupKeyArgs,
-    trust: Option<PathBuf>,
+    trust: &TrustArgs,
     problems: &mut Vec<String>,
-) -> Result<RecheckTotals, Failure> {
-    let options = VerifyOptions { trust, ..VerifyOptions::default() };
-    let (most, mut shown) = (problems.len() + VIOLATIONS_NAMED_MAX, 0);
+) -> Result<RecheckReport, Failure> {
+    let options = trust.options();
+    let most = problems.len() + VIOLATIONS_NAMED_MAX;
     let mut tell = |event: RecheckEvent<'_>| match event {
         RecheckEvent::Violation(found) if problems.len() < most => problems.push(found.to_string()),
-        RecheckEvent::Progress(percent) if percent >= shown + 10 => {
-            shown = percent;
-            note(&format!("checking calls: {percent}%"));
-        }
-        RecheckEvent::Progress(_) | RecheckEvent::Violation(_) | RecheckEvent::Finding(_) => {}
+        RecheckEvent::Progress(percent) => progress::part("checking calls", percent, 100),
+        RecheckEvent::Violation(_) | RecheckEvent::Finding(_) => {}
     };
     let report = match key.evidence_reader(folder)? {
         Some(mut reader) => recheck::recheck_backup(folder, &options, &mut reader, &mut tell),
         None => recheck::recheck(folder, &options, None, &mut tell),
     };
-    let report = report.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))?;
-    let totals = report.totals.unwrap_or_else(|| {
-        problems.push("the audit log did not verify a second time, so no call was checked".into());
-        RecheckTotals::default()
-    });
-    if totals.unchecked > 0 {
-        warn("`tollbook audit recheck` on a download says why some calls cannot be checked");
-    }
-    Ok(totals)
+    report.map_err(|error| failure("TB-ARCHIVE", Exit::Inconclusive, error))
 }
 
-fn rows(result: &DrillResult) -> Vec<(&'static str, String)> {
+fn rows(result: &DrillResult, notes: &[String]) -> Vec<(&'static str, String)> {
     let DrillResult { confirmed_calls, violating_calls, unchecked_calls, at_risk, .. } = result;
     let calls = format!(
         "{confirmed_calls} confirmed, {violating_calls} with violations, {unchecked_calls} not \
@@ -165,7 +171,6 @@ fn rows(result: &DrillResult) -> Vec<(&'static str, String)> {
     );
     let (after, seconds) = (&at_risk.after, at_risk.seconds);
     let mut rows = vec![
-        ("drill", if result.problems.is_empty() { "passed" } else { "failed" }.to_owned()),
         ("log", result.log.clone()),
         ("restore", format!("{:.1} s", result.restore_seconds)),
         ("verify", format!("{:.1} s for {} records", result.verify_seconds, result.records)),
@@ -176,7 +181,6 @@ fn rows(result: &DrillResult) -> Vec<(&'static str, String)> {
     let mut add = |label, texts: &[String]| rows.extend(texts.iter().map(|it| (label, it.clone())));
     add("lost credential", &at_risk.lost_credentials);
     add("lost definition", &at_risk.servers_without_definition);
-    add("problem", &result.problems);
-    add("not checked", &result.not_checked);
+    add("note", notes);
     rows
 }

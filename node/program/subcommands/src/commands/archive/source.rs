@@ -19,7 +19,7 @@ use tollbook_control::dir::Dir;
 use tollbook_daemon::offline::backup::{Backup, BackupError, open_archive};
 use tollbook_daemon::offline::replay::{LaterRecords, Replayed, replay};
 
-use crate::commands::backup::of_backup;
+use crate::commands::backup::{announce, of_backup};
 use crate::commands::run::failure;
 use crate::commands::{Exit, Failure, note, warn};
 
@@ -128,7 +128,8 @@ impl OpenedArchive {
         purpose: UnpackPurpose,
     ) -> Result<(Unpacked, Backup), Failure> {
         let keys = self.keys.as_ref();
-        let unpacked = tollbook_archive::unpack(&self.archive, keys, (folder, purpose), &mut note);
+        let unpacked =
+            tollbook_archive::unpack(&self.archive, keys, (folder, purpose), &mut announce);
         let mut unpacked = unpacked.map_err(of_archive)?;
         // Version 1.1.0 stored its secrets after their record.
         let is_due =
@@ -139,7 +140,7 @@ impl OpenedArchive {
             let key = format!("keys/{}/secrets-*", unpacked.log);
             unpacked.problems.push(ObjectFault::Missing.of(&key));
         }
-        note("verifying the archive");
+        announce("verifying the archive");
         let backup = open_archive(folder, &unpacked, self.trust.clone()).map_err(|error| {
             texts(&unpacked.problems).iter().for_each(|it| warn(it));
             match unpacked.problems.first() {
@@ -265,7 +266,7 @@ pub(super) fn add_later_records(
     unpacked: &Unpacked,
     backup: &mut Backup,
 ) -> Result<Replayed, Failure> {
-    note("reading the records that are newer than the rows");
+    announce("reading the records that are newer than the rows");
     let legacy_secrets = unpacked.is_legacy.then(|| unpacked.secrets.map_or(0, |it| it.size));
     let later = LaterRecords { log: folder, signed: backup.signed(), legacy_secrets };
     let replayed = replay(&mut backup.state, later);

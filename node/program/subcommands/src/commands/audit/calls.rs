@@ -13,6 +13,7 @@ pub(in crate::commands) use self::source::{CallSource, CallSourceArgs};
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, Output, note};
 
+mod condition;
 pub(super) mod show;
 mod source;
 

@@ -1,7 +1,7 @@
 //! `tollbook audit compare`: finds the records that a SIEM's copy lacks or has changed.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, IsTerminal as _};
+use std::io::{self, BufRead, BufReader};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,12 @@ use flate2::bufread::MultiGzDecoder;
 
 use tollbook_audit::dir::log_dir;
 use tollbook_audit::layout::CHECKPOINT;
+use tollbook_audit::verdict::Verdict;
 use tollbook_export::compare::{CopyComparison, CopyReport, RecordSet};
 use tollbook_verify::folder::LogChoiceArgs;
+use tollbook_verify::progress;
 
-use crate::commands::{Exit, Failure, Output, note, out, warn};
+use crate::commands::{Exit, Failure, Output, out, warn};
 
 /// The most record ranges that the table lists.
 const RANGES_SHOWN: usize = 20;
@@ -26,10 +28,10 @@ pub(in crate::commands) struct CompareCopyArgs {
     /// Files with the SIEM's events as text, JSON or CSV, plain or gzip; `-` for standard input
     #[arg(value_name = "FILE", required = true)]
     copies: Vec<PathBuf>,
-    /// Index of the first record that the copy must have [default: its first]
+    /// Index of the first record that the copy must have [default: the audit log's first]
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
-    /// Index of the last record that the copy must have [default: its last]
+    /// Index of the last record that the copy must have [default: the last signed one]
     #[arg(long, value_name = "INDEX")]
     to: Option<u64>,
     #[command(flatten)]
@@ -48,15 +50,12 @@ pub(super) fn run(args: &CompareCopyArgs, output: Output) -> Result<Exit, Failur
         let path = path.to_owned();
         move |source| Failure::File { path, source }
     };
-    let progress = |path: &Path| {
-        if io::stderr().is_terminal() {
-            note(&format!("reading {}", path.display()));
-        }
-    };
+    let progress = |path: &Path| progress::step(&format!("reading {}", path.display()));
     let folder = args.log.open(&args.dir)?;
     let checkpoint = log_dir(folder.path()).join(CHECKPOINT);
     let text = fs::read_to_string(&checkpoint).map_err(unreadable(&checkpoint))?;
     let log = text.lines().next().unwrap_or_default().to_owned();
+    let signed = text.lines().nth(1).and_then(|size| size.parse().ok()).unwrap_or(u64::MAX);
     progress(&args.dir);
     let comparison = CopyComparison::new(folder.path(), log, (args.from, args.to));
     let mut comparison = comparison.map_err(unreadable(&args.dir))?;
@@ -74,37 +73,51 @@ pub(super) fn run(args: &CompareCopyArgs, output: Output) -> Result<Exit, Failur
         }
     }
     let (records, report) = (comparison.records(), comparison.finish());
-    let doubt = doubt(args, &records, &report, is_understood);
-    doubt.inspect(|doubt| warn(doubt));
-    let exit = if report.missing.count + report.changed.count > 0 {
-        Exit::Negative
-    } else {
-        doubt.map_or(Exit::Done, |_| Exit::Inconclusive)
-    };
-    out::verdict(exit, out::object(output, &report, &rows(&report)))
+    let mut verdict = assess(args, &records, &report, signed);
+    if !is_understood && [args.from, args.to].contains(&None) {
+        let advice = "leave that file out, or give both `--from` and `--to`";
+        verdict.unchecked("a file that was not understood", advice);
+    }
+    out::checked(output, &verdict, &report, &rows(&report))
 }
 
-/// Why the comparison is inconclusive, even if it has found no difference.
-fn doubt(
+/// `signed` is the number of records under the newest checkpoint.
+fn assess(
     args: &CompareCopyArgs,
     records: &Range<u64>,
     report: &CopyReport,
-    is_understood: bool,
-) -> Option<&'static str> {
-    let bounds = [args.from, args.to];
-    if report.compared.is_none() && report.foreign > 0 {
-        Some("the copy has only events of another audit log; check the directory")
-    } else if report.compared.is_none() {
-        Some("no event of these records was found in the copy")
-    } else if report.unknown > 0 {
-        Some("the copy has records beyond the end of this audit log, which is out of date or cut")
-    } else if bounds.iter().flatten().any(|it| !records.contains(it)) {
-        Some("the audit log does not have all records from `--from` to `--to`")
-    } else if !is_understood && bounds.contains(&None) {
-        Some("a file was not understood; leave it out, or give both `--from` and `--to`")
+    signed: u64,
+) -> Verdict {
+    let if_none = if report.foreign > 0 {
+        "the copy has only events of another audit log; check the directory"
     } else {
-        None
+        "no event of these records was found in the copy; check the SIEM's export"
+    };
+    let mut verdict = Verdict::after(report.compared.iter().len(), if_none);
+    let advice = "find out who changed the copy or dropped its events, and send the records again";
+    verdict.failed_times(report.missing.count, "missing records", advice);
+    verdict.failed_times(report.changed.count, "changed records", advice);
+    verdict.unchecked_times(
+        report.unknown,
+        "events beyond the end of this audit log",
+        "this audit log is out of date or cut; compare with a current one",
+    );
+    if [args.from, args.to].iter().flatten().any(|it| !records.contains(it)) {
+        let what = "the records from `--from` to `--to` that the audit log lacks";
+        verdict.unchecked(what, "compare with a backup that has them, or narrow the range");
     }
+    let Some((first, last)) = report.compared else { return verdict };
+    if args.from.is_none() {
+        let advice =
+            format!("add the older files, or pass `--from {first}` if the copy begins there");
+        verdict.unchecked_times(report.older, "records before the copy's first", &advice);
+    }
+    if args.to.is_none() {
+        let newer = report.newer.min(signed.saturating_sub(last + 1));
+        let advice = format!("add the newer files, or pass `--to {last}` if the copy ends there");
+        verdict.unchecked_times(newer, "signed records after the copy's last", &advice);
+    }
+    verdict
 }
 
 fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {

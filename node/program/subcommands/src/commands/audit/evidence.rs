@@ -1,20 +1,19 @@
 //! `tollbook audit report`, `export` and `attach`: readable reports, evidence folders and witness
 //! signatures.
 
-use std::io;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use url::Url;
 
 use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::report::Strictness;
 use tollbook_report::{EvidenceQuery, Format};
 use tollbook_verify::folder::LogChoiceArgs;
-use tollbook_verify::report;
+use tollbook_verify::report::{self, ReportChoices};
+use tollbook_verify::trust::TrustArgs;
 
 use super::proof::failure;
-use super::{exit_of, witness};
+use super::witness;
 use crate::commands::{Exit, Failure, note};
 
 mod download;
@@ -38,6 +37,9 @@ pub(in crate::commands) struct AuditReportArgs {
     /// File with the age key that decrypts an export's payloads, for the report's recheck
     #[arg(short, long, value_name = "AGE_KEY_FILE")]
     identity: Option<PathBuf>,
+    /// Leave the recheck of the calls out of the report, and out of its exit code
+    #[arg(long, conflicts_with = "identity")]
+    no_recheck: bool,
 }
 
 #[derive(Args, Debug)]
@@ -67,9 +69,8 @@ struct EvidenceFilterArgs {
     /// End of the period; a date includes the whole day
     #[arg(long, alias = "to", value_name = "TIME")]
     until: Option<String>,
-    /// Trust file with the accepted signing keys [default: DIR/trust.policy]
-    #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// Signed checkpoint that you saved earlier; the audit log must extend it
     #[arg(long, value_name = "CHECKPOINT")]
     known: Option<PathBuf>,
@@ -91,12 +92,7 @@ impl EvidenceFilterArgs {
         let [grant, since, until] = texts;
         let wanted = EvidenceQuery::new(grant, since, until);
         let wanted = wanted.map_err(|error| failure(Exit::Usage, error))?;
-        let options = VerifyOptions {
-            trust: self.trust.clone(),
-            known: self.known.clone(),
-            progress: dir::terminal_progress_bar(),
-            ..VerifyOptions::default()
-        };
+        let options = VerifyOptions { known: self.known.clone(), ..self.trust.options() };
         Ok((wanted.of_user(self.user.as_deref()), options))
     }
 }
@@ -105,25 +101,16 @@ pub(super) fn report(args: &AuditReportArgs) -> Result<Exit, Failure> {
     let (wanted, options) = args.of.read()?;
     let wanted = wanted.of_execution(args.execution.as_deref());
     let wanted = wanted.map_err(|error| failure(Exit::Usage, error))?;
-    let folder = args.of.log.open(&args.dir)?;
-    let evidence = report::prepare(&folder, &wanted, &options, args.identity.as_deref())?;
-    if let Some(error) = evidence.ambiguity() {
-        return Err(failure(Exit::Usage, error.clone()));
-    }
-    if let Some(text) = evidence.note() {
-        note(text);
-    }
     let format = match args.format {
         EvidenceFormat::Csv => Format::Csv,
         EvidenceFormat::Html => Format::Html,
         EvidenceFormat::Json => Format::Json,
         EvidenceFormat::Text => Format::Text,
     };
-    let exit = exit_of(evidence.verification(), Strictness::Lenient);
-    match evidence.write(format, &mut io::stdout().lock()) {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Stdout(error)),
-        Ok(()) | Err(_) => Ok(exit),
-    }
+    let identity = args.identity.clone();
+    let choices =
+        ReportChoices { wanted, options, format, identity, skips_recheck: args.no_recheck };
+    Ok(report::run(&args.of.log.open(&args.dir)?, &choices)?)
 }
 
 pub(super) fn attach(attach: &Attach) -> Result<Exit, Failure> {

@@ -20,6 +20,7 @@ use tollbook_verify::history::{history_of, read_records};
 use tollbook_verify::out::{ListFormat, csv_line, seconds};
 
 use super::calls::named_copy;
+use super::node_records::{RecordSink, from_node, from_route};
 use super::proof::failure;
 use crate::client::{AdminClient, ClientError};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out};
@@ -100,8 +101,6 @@ impl HistoryArgs {
     }
 }
 
-type RecordSink<'a> = &'a mut dyn FnMut(u64, &[u8]) -> Result<(), Failure>;
-
 impl HistorySource {
     /// Passes to `each` at least the records of these kinds from `since` on. It may pass others
     /// too.
@@ -120,7 +119,7 @@ impl HistorySource {
             Self::Team(client) => {
                 from_route(client, "changes", &[("since", since.0.to_string())], each)
             }
-            Self::Copy(copy) => read_records(copy.path(), since, each),
+            Self::Copy(copy) => read_records(copy, kinds, since, each),
         }
     }
 
@@ -137,7 +136,7 @@ impl HistorySource {
                     "a partial export has only the changes that concern its grants".to_owned(),
                 ));
             }
-            Self::Copy(copy) => read_records(copy.path(), Micros(0), &mut first),
+            Self::Copy(copy) => return Ok(missing::in_log(copy.path(), 0, since)),
             Self::Node(client) => from_node(client, &[], &mut first),
             Self::Team(_) => return Ok(None),
         };
@@ -147,7 +146,7 @@ impl HistorySource {
 
     fn history(&self) -> Result<History, Failure> {
         let client = match self {
-            Self::Copy(copy) => return Ok(history_of(copy.path())?),
+            Self::Copy(copy) => return Ok(history_of(copy)?),
             Self::Node(client) | Self::Team(client) => client,
         };
         let mut history = History::default();
@@ -167,32 +166,6 @@ impl HistorySource {
         })?;
         Ok(history)
     }
-}
-
-/// Streams records from a node. The node adds `index` as the first field of each record except a
-/// `seal`; this splits it off again.
-fn from_node(
-    client: &AdminClient,
-    query: &[(&str, String)],
-    each: RecordSink<'_>,
-) -> Result<(), Failure> {
-    from_route(client, "records", query, each)
-}
-
-fn from_route(
-    client: &AdminClient,
-    route: &str,
-    query: &[(&str, String)],
-    each: RecordSink<'_>,
-) -> Result<(), Failure> {
-    client.lines(&["audit", route], query, |line| {
-        let text = String::from_utf8_lossy(line);
-        let parts = text.strip_prefix("{\"index\":").and_then(|rest| rest.split_once(','));
-        match parts.and_then(|(index, rest)| Some((index.parse().ok()?, rest))) {
-            Some((index, rest)) => each(index, format!("{{{rest}").as_bytes()),
-            None => each(0, line),
-        }
-    })
 }
 
 pub(super) fn changes(args: ChangesArgs, output: Output) -> Result<Exit, Failure> {

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use clap::Args;
 
 use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, RecordToProve};
+use tollbook_audit::verdict::Verdict;
 use tollbook_verify::folder::LogChoiceArgs;
+use tollbook_verify::progress;
 
 use super::evicted;
 use crate::commands::{Exit, Failure, note, out};
@@ -64,6 +66,7 @@ pub(super) fn prove(Prove { dir, wanted, log }: Prove) -> Result<Exit, Failure> 
         (Some(call), _) => RecordToProve::Call(call),
         (None, index) => RecordToProve::Index(index.unwrap_or_default()),
     };
+    progress::step("reading the audit log");
     let proved = dir::prove(log.open(&dir)?.path(), &wanted);
     let proof = match (proved, evicted::data_directory(&dir)) {
         (Err(ProveError::Unknown), Some(root)) => {
@@ -77,6 +80,7 @@ pub(super) fn prove(Prove { dir, wanted, log }: Prove) -> Result<Exit, Failure> 
 }
 
 pub(super) fn consistency(Consistency { dir, known, log }: &Consistency) -> Result<Exit, Failure> {
+    progress::step("reading the audit log");
     let growth =
         dir::prove_consistency(log.open(dir)?.path(), known.as_deref()).map_err(not_proved)?;
     out::bytes(growth.to_string().as_bytes())?;
@@ -94,12 +98,13 @@ pub(super) fn shown(shown: Result<CheckedProof, CheckError>) -> Result<Exit, Fai
         failure(exit, error)
     })?;
     note(&shown.to_string());
-    match shown {
-        CheckedProof::Growth { .. } => Ok(Exit::Done),
+    let printed = match shown {
+        CheckedProof::Growth { .. } => Ok(()),
         CheckedProof::Disclosed { record, .. } | CheckedProof::Record { record, .. } => {
-            out::verdict(Exit::Done, out::bytes(format!("{record}\n").as_bytes()))
+            out::bytes(format!("{record}\n").as_bytes())
         }
-    }
+    };
+    out::verdict(&Verdict::after(1, "name a proof"), printed)
 }
 
 pub(super) fn not_proved(error: ProveError) -> Failure {

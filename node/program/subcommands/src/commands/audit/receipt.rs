@@ -9,12 +9,14 @@ use serde_json::Value;
 
 use tollbook_audit::dir::{self, VerifyOptions};
 use tollbook_audit::report::{Report, Strictness};
+use tollbook_audit::verdict::Verdict;
 use tollbook_gate::{RECEIPT_TYPE, ReceiptClaims};
 use tollbook_mcp::sse::Splitter;
 use tollbook_report::SignedRecords;
 use tollbook_upstream::jws::{SelfSigned, sha256_hex, verify_self_signed};
 use tollbook_upstream::text_files;
 use tollbook_verify::folder::{LogChoiceArgs, OpenedLog};
+use tollbook_verify::trust::TrustArgs;
 
 use super::proof::failure;
 use crate::commands::{Exit, Failure, Output, out};
@@ -32,10 +34,8 @@ pub(in crate::commands) struct CheckReceiptArgs {
     /// Export, backup or copy of the audit log
     #[arg(value_name = "EXPORT")]
     export: PathBuf,
-    /// Trust file with the accepted signing keys. Use your own copy: the default proves nothing to
-    /// an outsider [default: EXPORT/trust.policy]
-    #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// File with the exact body of the request
     #[arg(long, value_name = "FILE")]
     request: Option<PathBuf>,
@@ -94,11 +94,10 @@ pub(super) fn run(args: &CheckReceiptArgs, output: Output) -> Result<Exit, Failu
     let claims = &receipt.claims;
     let request = check_message(args.request.as_deref(), "request", &claims.request_sha256)?;
     let response = check_message(args.response.as_deref(), "response", &claims.response_sha256)?;
-    let [intent, outcome] = records(args, &args.log.open(&args.export)?, &receipt)?;
+    let ([intent, outcome], verdict) = records(args, &args.log.open(&args.export)?, &receipt)?;
     let field = |record: &Value, name| out::or_dash(record.get(name).and_then(Value::as_str));
     let indexes = [Some(claims.record), claims.outcome_record].into_iter().flatten();
     let rows = [
-        ("receipt", "valid".to_owned()),
         ("call", claims.call.clone()),
         ("records", Vec::from_iter(indexes.map(|index| index.to_string())).join(", ")),
         ("grant", field(&intent, "label")),
@@ -110,8 +109,7 @@ pub(super) fn run(args: &CheckReceiptArgs, output: Output) -> Result<Exit, Failu
         ("response", response),
     ];
     let all = serde_json::json!({"receipt": claims, "intent": intent, "outcome": outcome});
-    out::object(output, &all, &rows)?;
-    Ok(Exit::Done)
+    out::checked(output, &verdict, &all, &rows)
 }
 
 fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, ReceiptError> {
@@ -161,23 +159,21 @@ fn check_message(
     }
 }
 
-/// The call's intent and outcome, from the verified export. A denied call's outcome is null.
+/// The call's intent and outcome, and the export's verdict. A denied call's outcome is null.
 fn records(
     args: &CheckReceiptArgs,
     folder: &OpenedLog,
     receipt: &SelfSigned<ReceiptClaims>,
-) -> Result<[Value; 2], ReceiptError> {
+) -> Result<([Value; 2], Verdict), ReceiptError> {
     let claims = &receipt.claims;
     let seen = format!("{}:{}:{}", claims.iss, claims.record, claims.frame);
     let options = VerifyOptions {
-        trust: args.trust.clone(),
         // A partial export has no frames.
         seen: seen.parse().ok().filter(|_| !dir::is_partial(folder.path())),
-        progress: dir::terminal_progress_bar(),
-        ..VerifyOptions::default()
+        ..args.trust.options()
     };
     let report = dir::verify(folder.path(), &options);
-    if report.exit_code(Strictness::Lenient) != 0 {
+    if !report.is_sound() {
         return Err(ReceiptError::Export(Box::new(report)));
     }
     let unreadable = |error| ReceiptError::Read(args.export.clone(), error);
@@ -201,5 +197,5 @@ fn records(
             return Err(ReceiptError::Record(index));
         }
     }
-    Ok(found)
+    Ok((found, report.assess(Strictness::Lenient)))
 }

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use tollbook_api::{ChecklistItem, ChecklistStatus, Diagnosis, ProductionChecklist};
+use tollbook_audit::verdict::{Conclusion, Verdict};
 use tollbook_base::text::shown;
 
 use crate::client::AdminClient;
@@ -31,15 +32,21 @@ pub(super) fn run(
         return Err(Failure::Argument { name: "--skip", found: unknown.clone(), wanted });
     }
     checklist.retain(|item| !skipped.contains(&item.id));
-    let ready =
-        findings.is_empty() && checklist.iter().all(|it| it.status != ChecklistStatus::Unmet);
+    let mut verdict = Verdict::after(checklist.len(), "skip fewer items");
+    let unmet = checklist.iter().filter(|item| item.status == ChecklistStatus::Unmet).count();
+    verdict.failed_times(
+        unmet,
+        "unmet items",
+        "meet each unmet item, or leave it out with `--skip`",
+    );
+    verdict.join(super::assess(&findings));
+    let ready = verdict.conclusion() == Conclusion::Passed;
     let result = ProductionResult { ready, findings, checklist, skipped };
-    let exit = if ready { Exit::Done } else { Exit::Negative };
     let printed = match output {
         Output::Json | Output::Jsonl => out::json(&result),
         Output::Table => result.print(),
     };
-    out::verdict(exit, printed)
+    out::verdict(&verdict, printed)
 }
 
 /// The word in the first column.

@@ -1,11 +1,10 @@
 //! Terminal output of `tollbook load`: progress and final results.
 
-use std::io::{IsTerminal as _, Write as _, stderr};
-
 use tollbook_load::compare::Comparison;
 use tollbook_load::report::{EndpointResults, LoadReport, LoadSummary};
 use tollbook_load::steps::StepSummary;
 use tollbook_load::{LoadProgress, show};
+use tollbook_verify::progress;
 
 use crate::commands::{Failure, Output, note, out};
 
@@ -17,8 +16,6 @@ const NEWS_LINES: f64 = 10.0;
 pub(super) struct ProgressPrinter {
     /// The tenths of the run for which a line has been printed.
     lines: f64,
-    /// Whether the terminal shows a line that the next one overwrites.
-    is_open: bool,
 }
 
 impl ProgressPrinter {
@@ -59,18 +56,11 @@ impl ProgressPrinter {
     /// Prints a progress line. On a terminal it overwrites the last one; otherwise only one is
     /// printed for each tenth of the run.
     fn goes(&mut self, line: &str, part: f64) {
-        if stderr().is_terminal() {
-            drop(write!(stderr().lock(), "\r{line}\x1b[K"));
-            self.is_open = true;
+        if progress::is_visible() {
+            progress::step(line);
         } else if part * NEWS_LINES >= self.lines + 1.0 {
             self.lines = (part * NEWS_LINES).floor();
             note(line);
-        }
-    }
-
-    pub(super) fn end(&mut self) {
-        if std::mem::take(&mut self.is_open) {
-            drop(write!(stderr().lock(), "\r\x1b[K"));
         }
     }
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use tollbook_api::{Finding, Severity};
 use tollbook_audit::hex;
+use tollbook_audit::verdict::Verdict;
 use tollbook_authoring::fit;
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::text::plural;
@@ -86,7 +87,17 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
     let (errors, warnings): (Vec<_>, Vec<_>) =
         found.partition(|finding| finding.severity == Severity::Error);
     let (files, errors, warnings) = (all.len(), errors.len(), warnings.len());
-    let bad = errors > 0 || (asked.deny_warnings && warnings > 0);
+    let mut verdict = Verdict::after(files, "name a policy file");
+    verdict.failed_times(errors, "errors", "correct the errors above");
+    if asked.deny_warnings {
+        verdict.failed_times(warnings, "warnings", "resolve the warnings above");
+    }
+    note(&format!(
+        "{}, {}, {}",
+        plural(files, "file"),
+        plural(errors, "error"),
+        plural(warnings, "warning")
+    ));
     let printed = match form {
         OutputForm::Table => out::text(&shown),
         OutputForm::Json => out::json(&all),
@@ -96,13 +107,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
             out::json(&sarif::log(codes(), files))
         }
     };
-    note(&format!(
-        "{}, {}, {}",
-        plural(files, "file"),
-        plural(errors, "error"),
-        plural(warnings, "warning")
-    ));
-    out::verdict(if bad { Exit::Negative } else { Exit::Done }, printed)
+    out::verdict(&verdict, printed)
 }
 
 /// The finding for a file that is not valid UTF-8.

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use tollbook_api as api;
 use tollbook_audit::hex;
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::plural;
 use tollbook_control::config::is_name;
 use tollbook_policy::json::{ProfileLimits, parse};
@@ -97,16 +98,20 @@ pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failu
         new: side(&diff.new, &new),
         calls,
     };
-    let exit = match &report.calls {
-        Some(calls) if calls.loosened > 0 => Exit::Negative,
-        Some(calls) if calls.unreadable > 0 || calls.total == 0 => Exit::Inconclusive,
-        Some(_) | None => Exit::Done,
-    };
     let printed = match output {
         Output::Table => out::text(&text(&report)),
         Output::Json | Output::Jsonl => out::json(&report),
     };
-    out::verdict(exit, printed)
+    let Some(calls) = &report.calls else { return out::exit_with(Exit::Done, printed) };
+    let mut verdict = Verdict::after(calls.total, "give a file with at least one call");
+    let advice = "review the calls that the new policy lets pass";
+    verdict.failed_times(calls.loosened, "calls with a looser decision", advice);
+    verdict.unchecked_times(
+        calls.unreadable,
+        "unreadable calls",
+        "correct those lines of the file",
+    );
+    out::verdict(&verdict, printed)
 }
 
 /// A file, or else the active revision of the policy with this name.

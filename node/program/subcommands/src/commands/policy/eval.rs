@@ -95,7 +95,7 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
         out::warn(&no_calls(&eval.call));
         return Ok(Exit::Inconclusive);
     }
-    out::verdict(exit, printed.map(drop))
+    out::exit_with(exit, printed.map(drop))
 }
 
 /// Evaluates one call, and returns the decision with the text to print.

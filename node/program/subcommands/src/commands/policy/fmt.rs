@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use tempfile::Builder;
 
+use tollbook_audit::verdict::Verdict;
 use tollbook_policy::{check, layout};
 use tollbook_upstream::text_files::plain;
 
@@ -33,13 +34,13 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
             wanted: "either `-` alone or file names",
         });
     }
-    let mut exit = Exit::Done;
+    let mut verdict = Verdict::after(fmt.files.len(), "name a policy file");
     let (mut changed, mut unchanged) = (0_usize, 0_usize);
     for path in &fmt.files {
         let is_stdin = path == stdin;
         let text = text_of(path)?;
         let Some(laid) = laid(path, &text)? else {
-            exit = Exit::Negative;
+            verdict.failed("a policy with errors", "correct the errors above");
             continue;
         };
         if laid == text {
@@ -50,7 +51,7 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         if fmt.check {
             if laid != text {
                 out::line(&path.display().to_string())?;
-                exit = Exit::Negative;
+                verdict.failed("an unformatted file", "run `tollbook policy fmt` on these files");
             }
         } else if is_stdin {
             out::bytes(laid.as_bytes())?;
@@ -60,11 +61,11 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         }
     }
     if !fmt.check && fmt.files.iter().any(|path| path == stdin) {
-        return Ok(exit);
+        return out::verdict(&verdict, Ok(()));
     }
     let verb = if fmt.check { "would change" } else { "changed" };
     note(&format!("{changed} {verb}, {unchanged} already formatted"));
-    Ok(exit)
+    out::verdict(&verdict, Ok(()))
 }
 
 /// The formatted text. `None` if the policy has errors, which have been printed.

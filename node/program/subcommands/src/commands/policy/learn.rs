@@ -13,7 +13,7 @@ use tollbook_base::text::{plural, shown, spelled_out};
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, why_unavailable};
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_report::EvidenceQuery;
-use tollbook_verify::calls::ProgressLine;
+use tollbook_verify::progress;
 
 use super::call::{OfflineCall, each_call};
 use super::generated::{read_tools, unusable, unwritable};
@@ -247,17 +247,17 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
              them",
         );
     }
-    let (mut gaps, mut calls, mut progress) = (LogGaps::default(), 0_u64, ProgressLine::default());
+    let mut gaps = LogGaps::default();
+    let mut calls = 0_u64;
     loop {
         let searched = source.search(&query, |row| {
             calls += 1;
             if calls.is_multiple_of(PROGRESS_EVERY) {
-                progress.show(row.index);
+                progress::step(&format!("learning: record {}", row.index));
             }
             take(*row, query.arguments, learner, &mut gaps);
             Ok(())
         });
-        progress.clear();
         match searched {
             Err(Failure::Client(ClientError::Problem(problem)))
                 if query.arguments && problem.status == StatusCode::FORBIDDEN.as_u16() =>

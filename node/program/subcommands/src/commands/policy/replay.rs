@@ -8,6 +8,7 @@ use http::Method;
 use tollbook_api::ReplayReport;
 use tollbook_audit::Micros;
 use tollbook_audit::time_input::TimeInput;
+use tollbook_audit::verdict::{Conclusion, Verdict};
 use tollbook_base::clock::Clock;
 use tollbook_base::text::spelled_out;
 use tollbook_base::times::time;
@@ -48,30 +49,42 @@ pub(super) fn run(asked: Replay, output: Output) -> Result<Exit, Failure> {
         Some(("since", ago.as_str())),
         text.into(),
     )?;
-    match output {
-        Output::Table => print(&found)?,
-        Output::Json | Output::Jsonl => out::json(&found)?,
-    }
-    if found.calls() == 0 {
-        warn("no call was made under this policy in that time, so nothing was compared");
-    }
-    if found.unknown.count > 0 && !found.keeps_arguments {
-        warn(
-            "arguments are not captured; run `tollbook audit capture arguments` so that future \
-             calls can be replayed in full",
-        );
-    }
+    let verdict = assess(&found);
+    let printed = match output {
+        Output::Table => print_result(&verdict).and_then(|()| print(&found)),
+        Output::Json | Output::Jsonl => out::json(&found),
+    };
     for node in &found.silent_nodes {
         warn(&format!("node {node} did not return the arguments of its calls"));
     }
-    if found.is_complete {
-        return Ok(Exit::Done);
+    out::verdict(&verdict, printed)
+}
+
+fn assess(found: &ReplayReport) -> Verdict {
+    let mut verdict = Verdict::after(
+        found.calls(),
+        "no call was made under this policy in that time; pass an earlier `--since`",
+    );
+    if !found.is_complete {
+        let what = format!("the calls after {}", time(Micros(found.until)));
+        verdict.unchecked(what, "pass a later `--since`");
     }
-    warn(&format!(
-        "calls after {} were not evaluated; pass a later `--since`",
-        time(Micros(found.until))
-    ));
-    Ok(Exit::Inconclusive)
+    let advice = if found.keeps_arguments {
+        "review the inconclusive calls, or try the draft with `tollbook policy apply --shadow`"
+    } else {
+        "arguments are not captured; run `tollbook audit capture arguments` so that future calls \
+         can be replayed in full"
+    };
+    verdict.unchecked_times(found.unknown.count, "calls whose decision is unknown", advice);
+    verdict
+}
+
+/// The first line of a comparison of two policies' decisions.
+pub(super) fn print_result(verdict: &Verdict) -> Result<(), Failure> {
+    match verdict.parts(Conclusion::Incomplete).next() {
+        Some(what) => out::line(&format!("incomplete: not compared: {what}")),
+        None => out::line("complete: every call was compared"),
+    }
 }
 
 /// The time that `--since` names, and how long ago that is for the admin API.

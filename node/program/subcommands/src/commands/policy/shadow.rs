@@ -6,10 +6,11 @@ use serde::Serialize;
 
 use tollbook_api::{Policy, PolicyApplied, Shadow, ShadowReport};
 use tollbook_audit::Micros;
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::{plural, spelled_out};
 use tollbook_base::times::time;
 
-use super::replay::period;
+use super::replay::{period, print_result};
 use crate::client::AdminClient;
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 
@@ -138,26 +139,33 @@ fn report(
     let path = ["policies", name, "shadow", "report"];
     let since = ago.map(|ago| ("since", ago));
     let report: ShadowReport = client.with(Method::GET, &path, since, Default::default())?;
-    match output {
-        Output::Table => table(&report)?,
+    let verdict = assess(&report);
+    let printed = match output {
+        Output::Table => print_result(&verdict).and_then(|()| table(&report)),
         Output::Json | Output::Jsonl => {
-            out::json(&ReportedShadow { name, digest, report: &report })?;
+            out::json(&ReportedShadow { name, digest, report: &report })
         }
+    };
+    out::verdict(&verdict, printed)
+}
+
+fn assess(report: &ShadowReport) -> Verdict {
+    let mut verdict = Verdict::after(
+        report.unchanged + report.changes.len() as u64,
+        "no call has been evaluated under the shadow yet; wait for calls, and note that while a \
+         guardrail has a shadow, its calls evaluate no other",
+    );
+    if !report.is_complete {
+        let what = format!("the calls after {}", time(Micros(report.until)));
+        verdict.unchecked(what, "pass a later `--since`");
     }
-    if report.changes.is_empty() && report.unchanged == 0 {
-        warn(
-            "no call has been evaluated under the shadow yet, so nothing was compared; while a \
-             guardrail has a shadow, its calls evaluate no other",
-        );
-    }
-    if report.is_complete {
-        return Ok(Exit::Done);
-    }
-    warn(&format!(
-        "calls after {} were not compared; pass a later `--since`",
-        time(Micros(report.until))
-    ));
-    Ok(Exit::Inconclusive)
+    let unknown = report.changes.iter().filter(|change| change.shadow == "unknown");
+    verdict.unchecked_times(
+        unknown.map(|change| change.calls).sum::<u64>(),
+        "calls whose decision is unknown",
+        "review the inconclusive calls with `tollbook audit show`",
+    );
+    verdict
 }
 
 fn table(report: &ShadowReport) -> Result<(), Failure> {

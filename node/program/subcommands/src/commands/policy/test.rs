@@ -12,6 +12,7 @@ use serde::Serialize;
 use tollbook_api::Finding;
 use tollbook_audit::hex;
 use tollbook_audit::namespaces::guardrail_in;
+use tollbook_audit::verdict::Verdict;
 use tollbook_policy::Guardrail;
 use tollbook_policy::check;
 use tollbook_policy::{FitTolerance, KnownTools, Policy, compare_with_tools};
@@ -113,10 +114,14 @@ pub(in crate::commands) fn run(test: &PolicyTestArgs, output: Output) -> Result<
         files,
         coverage: coverage.into_values().collect(),
     };
-    let uncovered = report.coverage.iter().any(|one| one.missed().count() > 0);
-    let bad = failed > 0 || (test.require_coverage && uncovered);
-    let printed = print(test, output, &report);
-    out::verdict(if bad { Exit::Negative } else { Exit::Done }, printed)
+    let mut verdict = Verdict::after(report.passed + failed, "add a case to the test file");
+    verdict.failed_times(failed, "failed cases", "correct the policy, or what those cases expect");
+    if test.require_coverage {
+        let missed = report.coverage.iter().map(|one| one.missed().count()).sum::<usize>();
+        let advice = "add a case that each uncovered rule or limit denies";
+        verdict.failed_times(missed, "uncovered rules and limits", advice);
+    }
+    out::verdict(&verdict, print(test, output, &report))
 }
 
 fn print(test: &PolicyTestArgs, output: Output, report: &TestReport) -> Result<(), Failure> {

@@ -72,5 +72,5 @@ pub(in crate::commands) fn pending(
         Output::Table => out::line(secret.unwrap_or(&change.request)),
         Output::Json | Output::Jsonl => out::json(change),
     };
-    out::verdict(Exit::Temporary, printed)
+    out::exit_with(Exit::Temporary, printed)
 }

@@ -1,15 +1,16 @@
 //! `tollbook server sbom` and `tollbook server advisories`.
 
-use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use clap::Args;
 
 use tollbook_api::{ServerSoftware, SoftwareVersion};
+use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::plural;
 use tollbook_inventory::{
     AdvisoryReport, Ecosystem, InventoryEntry, PackageRelease, check_advisories,
 };
+use tollbook_verify::progress;
 
 use crate::commands::{Exit, Failure, NodeArgs, Output, out, warn};
 
@@ -20,6 +21,9 @@ pub(in crate::commands) struct AdvisoriesArgs {
     /// Folder, zip or tar.gz archive, or file with advisories in the OSV format
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
+    /// Local server whose package you check in another way; repeatable
+    #[arg(long, value_name = "NAME")]
+    skip: Vec<String>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -36,27 +40,30 @@ pub(super) fn advisories(args: AdvisoriesArgs, output: Output) -> Result<Exit, F
             release: release(server, version),
         })
     }));
-    let show = |text: &str| {
-        if io::stderr().is_terminal() {
-            drop(write!(io::stderr(), "\r\x1b[K{text}"));
-        }
-    };
     let report = check_advisories(&inventory, &args.paths, &mut |files| {
         if files % PROGRESS_EVERY_FILES == 0 {
-            show(&format!("reading advisories: {files}"));
+            progress::step(&format!("reading advisories: {files}"));
         }
     });
-    show("");
-    let exit = match (report.matches.len(), report.problem_count) {
-        (0, 0) => Exit::Done,
-        (0, _) => Exit::Inconclusive,
-        (_, _) => Exit::Negative,
-    };
+    let mut verdict =
+        Verdict::after(report.checked.len(), "start a server with an npm or PyPI package");
+    verdict.join(Verdict::after(report.advisories, "name a folder or an archive with advisories"));
+    let advice = "upgrade each listed package, or contain its server as shown";
+    verdict.failed_times(report.matches.len(), "advisories that match a server", advice);
+    let advice = "download the advisories again";
+    verdict.unchecked_times(report.problem_count, "advisories that cannot be used", advice);
+    for it in report.not_checked.iter().filter(|it| !args.skip.contains(&it.server)) {
+        // A remote server's software is not on this machine.
+        if servers.iter().any(|server| server.server == it.server && server.is_stdio) {
+            let advice = format!("check `{0}` in another way, and pass `--skip {0}`", it.server);
+            verdict.unchecked(&it.server, advice);
+        }
+    }
     let printed = match output {
         Output::Json | Output::Jsonl => out::json(&report),
-        Output::Table => print(&report),
+        Output::Table => out::line(verdict.conclusion().name()).and_then(|()| print(&report)),
     };
-    out::verdict(exit, printed)
+    out::verdict(&verdict, printed)
 }
 
 fn release(

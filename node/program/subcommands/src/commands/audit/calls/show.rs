@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde::Serialize;
 
 use tollbook_evidence::calls::{CallFilter, CallQuery, CallRow, STORED};
 use tollbook_verify::calls::{TimedCall, not_searched, search_failure};
@@ -42,6 +43,7 @@ pub(in crate::commands) fn run(args: CallShowArgs, output: Output) -> Result<Exi
     query.limit = None;
     query.arguments = row.arguments_status == STORED;
     query.results = row.result_status == STORED;
+    let condition = super::condition::deciding(&source, &row);
     let mut help = None;
     if query.reads_payloads() && source.lacks_keys() {
         help = Some(KEY_HELP);
@@ -54,23 +56,36 @@ pub(in crate::commands) fn run(args: CallShowArgs, output: Output) -> Result<Exi
                 help = Some(ROLE_HELP);
             }
             Err(failure) => {
-                print(&row, output, Some("the error below says why"))?;
+                print(&row, condition.as_deref(), output, Some("the error below says why"))?;
                 return Err(failure);
             }
         }
     }
-    print(&row, output, help)?;
+    print(&row, condition.as_deref(), output, help)?;
     Ok(Exit::Done)
 }
 
-fn print(row: &CallRow, output: Output, help: Option<&str>) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct ExplainedCall<'a> {
+    #[serde(flatten)]
+    call: TimedCall<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    condition: Option<&'a str>,
+}
+
+fn print(
+    row: &CallRow,
+    condition: Option<&str>,
+    output: Output,
+    help: Option<&str>,
+) -> Result<(), Failure> {
     if output == Output::Table {
-        return out::text(&story(row, help));
+        return out::text(&story(row, condition, help));
     }
     if let Some(help) = help {
         note(&format!("a stored payload is not shown: {help}"));
     }
-    out::json(&TimedCall::new(row))
+    out::json(&ExplainedCall { call: TimedCall::new(row), condition })
 }
 
 fn only_call(source: &mut CallSource, query: &CallQuery) -> Result<Box<CallRow>, Failure> {

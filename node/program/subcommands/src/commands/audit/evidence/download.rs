@@ -13,7 +13,8 @@ use tollbook_verify::failure::CommandFailure;
 
 use crate::backup::{CreateError, log_copy};
 use crate::client::AdminClient;
-use crate::commands::{Exit, Failure, note};
+use crate::commands::backup::announce;
+use crate::commands::{Exit, Failure};
 
 pub(super) struct DownloadedLog {
     client: AdminClient,
@@ -66,7 +67,7 @@ impl DownloadedLog {
     }
 
     fn update(&self) -> Result<(), Failure> {
-        let tell = |text: &str| note(&format!("downloading {text}"));
+        let tell = |text: &str| announce(&format!("downloading {text}"));
         log_copy::update(&self.client, self.path(), &self.checkpoints, tell).map_err(not_downloaded)
     }
 }

@@ -19,25 +19,26 @@ use tollbook_audit::report::Strictness;
 use tollbook_control::dir::Dir;
 use tollbook_control::payload_reader::DecryptingReader;
 use tollbook_evidence::calls::{self, CallFilter, CallLog, CallsError};
-use tollbook_evidence::package::{self, PackageError, Recipients};
+use tollbook_evidence::package::{self, PackageError, PayloadTotals, Recipients};
+use tollbook_evidence::recheck::RecheckSurvey;
 use tollbook_report::{EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_verify::calls::search_failure;
 use tollbook_verify::failure::CommandFailure;
 use tollbook_verify::folder::OpenedLog;
-use tollbook_verify::report;
+use tollbook_verify::{progress, report};
 
 use super::EvidenceFilterArgs;
 use super::download::DownloadedLog;
 use crate::client::{AdminClient, ClientError};
+use crate::commands::audit::BackupKeyArgs;
 use crate::commands::audit::proof::failure;
-use crate::commands::audit::{BackupKeyArgs, exit_of};
 use crate::commands::{Exit, Failure, NodeArgs, note, out, warn};
 
 /// How long to wait for a checkpoint that covers the census. A node signs once a second.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Payloads between two progress lines.
-const PROGRESS_EVERY: u64 = 100_000;
+/// Payloads between two reports of progress.
+const PROGRESS_EVERY: u64 = 10_000;
 
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("readers").multiple(true).requires("payloads")))]
@@ -161,7 +162,7 @@ impl ExportSource {
 }
 
 pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
-    let (wanted, options) = args.of.read()?;
+    let (wanted, mut options) = args.of.read()?;
     let has_period = wanted.from.is_some() || wanted.until.is_some();
     if has_period && !wanted.is_filtered() && !args.whole_log {
         let text = "this export would also hold the records outside the period, because a log \
@@ -187,7 +188,11 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let recipients = recipients.transpose().map_err(|error| failure(Exit::Usage, error))?;
     let client = (args.payloads && !args.key.is_given()).then(|| args.client()).transpose()?;
     let source = ExportSource::open(args, &wanted)?;
+    // A download has the keys of the node that this command has authenticated.
+    options.needs_own_trust &= matches!(source, ExportSource::Files(_));
     let reader = args.key.evidence_reader(source.path())?;
+    let mut survey = RecheckSurvey::default();
+    progress::step("copying the records");
     let mut no_census = None;
     let mut census = |selection: &PartialSelection| {
         no_census = take_census(args, &source, selection).err();
@@ -198,22 +203,25 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
         &wanted,
         &options,
         &mut census,
+        &mut survey,
     );
     let mut staged = staged.map_err(not_exported)?;
-    match (&recipients, client, reader) {
+    let payloads = match (&recipients, client, reader) {
         (Some(recipients), Some(client), _) => {
             add_payloads(&mut staged, recipients, |filter, take| {
                 client.post_lines(&["audit", "payloads"], filter, take)
-            })?;
+            })?
         }
         (Some(recipients), None, Some(mut reader)) => {
             add_payloads(&mut staged, recipients, |filter, take| {
                 read_payloads(source.path(), filter, &mut reader, take)
-            })?;
+            })?
         }
-        (None, ..) | (_, None, None) => {}
-    }
-    report::add_recheck(&mut staged);
+        (None, ..) | (_, None, None) => PayloadTotals::default(),
+    };
+    let mut verdict = report::add_recheck(&mut staged, survey, &options);
+    let advice = "the export lacks payloads that should exist; export from another node or backup";
+    verdict.unchecked_times(payloads.lost(), "payloads that could not be read", advice);
     let made = staged.finish().map_err(not_exported)?;
     if let Some(text) = made.note() {
         note(text);
@@ -226,8 +234,7 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
              node signed their count: {why}"
         ));
     }
-    out::text(&report.to_string())?;
-    Ok(exit_of(report, Strictness::Lenient))
+    out::verdict(&verdict, report::print_export(&made, &verdict).map_err(Failure::from))
 }
 
 /// Asks the node to record the selected grants' counts, and waits for a checkpoint that covers
@@ -287,13 +294,13 @@ fn add_payloads(
     staged: &mut StagedExport,
     recipients: &Recipients,
     fetch: impl FnOnce(&CallFilter, TakePayload<'_>) -> Result<(), PayloadExportError>,
-) -> Result<(), Failure> {
+) -> Result<PayloadTotals, Failure> {
     let mut lines = 0_u64;
     let totals = package::attach_payloads(staged, recipients, |sink| {
         fetch(&sink.filter().clone(), &mut |line| {
             lines += 1;
             if lines.is_multiple_of(PROGRESS_EVERY) {
-                note(&format!("encrypted {lines} payloads so far"));
+                progress::step(&format!("encrypting payloads: {lines}"));
             }
             sink.line(line).map_err(PayloadExportError::Package)
         })
@@ -316,12 +323,12 @@ fn add_payloads(
     } else if included == 0 {
         warn("none of these calls has a captured payload; see `tollbook audit capture`");
     }
-    Ok(())
+    Ok(totals)
 }
 
 fn not_exported(error: ExportError) -> Failure {
     let exit = match &error {
-        ExportError::NotVerified(report) => exit_of(report, Strictness::Lenient),
+        ExportError::NotVerified(report) => Exit::from(&report.assess(Strictness::Lenient)),
         ExportError::Ambiguous(_) => Exit::Usage,
         ExportError::Reused { .. } | ExportError::Unknown { .. } => Exit::NotFound,
         ExportError::Inside
