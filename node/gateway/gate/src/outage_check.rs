@@ -138,8 +138,8 @@ pub(crate) fn note_unsent(gateway: &Gateway, grant: &Grant, error: &NotSent, has
     gateway.ledger.outages.fail(grant, user, outage, gateway.clock.moment());
 }
 
-/// Notes that a server has answered a message with 401. If that happens in the handshake, the client
-/// makes no call whose outcome could say so.
+/// Notes that a server has answered a message with 401. If that happens in the handshake, the
+/// client makes no call whose outcome could say so.
 pub(crate) fn note_unauthorized(gateway: &Gateway, grant: &Grant) {
     let message = "it rejects the gateway's credential (`http_401`); see `tollbook server show` \
                    for the credential, and replace it";

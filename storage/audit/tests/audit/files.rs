@@ -66,11 +66,11 @@ impl Folder {
 
     fn run(&self, args: &[&str]) -> Output {
         let mut command = verifier();
-        command.arg(&self.root).args(args);
+        command.arg(&self.root);
         if !args.contains(&"--trust") {
             command.arg("--trust-included");
         }
-        command.output().unwrap()
+        command.args(args).output().unwrap()
     }
 }
 

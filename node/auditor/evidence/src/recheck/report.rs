@@ -138,8 +138,8 @@ impl UncheckedReason {
             Self::Omitted => "a rule reads an argument that their policy omits from the log",
             Self::TooLarge => "their arguments were over the capture limit",
             Self::NotExported => {
-                "the policy reads their arguments; export with `--payloads`, and pass `--identity`, \
-                 or pass `--recovery-key` for a backup or an archive"
+                "the policy reads their arguments; export with `--payloads`, and pass \
+                 `--identity`, or pass `--recovery-key` for a backup or an archive"
             }
             Self::OutsidePeriod => {
                 "the export has payloads, but not theirs, as for calls outside `--since` and \
