@@ -117,7 +117,9 @@ fn a_start_that_cannot_work_ends_with_its_cause() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     fs::write(desk.0.path().join("fails.sh"), "echo 'API_KEY is required' >&2; exit 1").unwrap();
+    fs::write(desk.0.path().join("mkdir.sh"), r#"echo "Permission denied: '/opt/a'" >&2"#).unwrap();
     for (line, cause) in [
+        ("dev -- bash mkdir.sh --db /opt/a/b/c.db", "add `--write /opt/a/b`"),
         ("dev -- no-such-command", "no-such-command"),
         ("dev -- bash fails.sh", "API_KEY is required"),
         ("dev --env NOT_SET_ANYWHERE -- true", "`NOT_SET_ANYWHERE` is not set"),

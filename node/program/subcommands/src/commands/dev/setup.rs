@@ -147,7 +147,9 @@ impl DevSetup {
         // The node joins the lines of the server's stderr.
         let why = why.replace(" | ", "\n  | ");
         let folders = ClosedFolders::of(&self.server, server);
-        let advice = match SandboxRefusal::guess(&why) {
+        // The node's own advice follows a semicolon, and must not be taken for the server's words.
+        let clauses = why.replace("; ", "\n");
+        let advice = match SandboxRefusal::guess(&clauses) {
             None => folders.advice_for_named(),
             refusal => folders.advice(refusal),
         };
