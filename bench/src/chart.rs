@@ -48,7 +48,9 @@ pub fn svg(title: &str, labels: u64, bars: &[Bar]) -> String {
     for bar in bars {
         let length = (bar.value.saturating_mul(LONGEST) / most).max(1);
         let colour = if bar.ours { OURS } else { OTHERS };
-        let (middle, end, behind) = (top + 14, labels - 8, labels + length + 6);
+        let middle = top + 14;
+        let end = labels - 8;
+        let behind = labels + length + 6;
         let written = writeln!(
             out,
             "<text x=\"{end}\" y=\"{middle}\" text-anchor=\"end\">{}</text>\

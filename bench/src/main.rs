@@ -52,7 +52,8 @@ fn main() -> ExitCode {
         Some(Mode::Tables) => None,
         Some(Mode::Picture(file)) => Some(file),
     };
-    let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
+    let mut ours = Tollbook::default();
+    let plain = SerdeBaseline::default();
     let mut ways = [
         Contender::new("tollbook", |body| ours.allows(body)),
         Contender::new("serde_json + regex", |body| plain.allows(body)),

@@ -25,7 +25,8 @@ pub const BODY_BYTES_MAX: u64 = 1_048_576;
 
 /// The rules of the called tool: two patterns, `in`, `not_in`, `lte` and an `eq` on a nested key.
 pub fn called_rules() -> String {
-    let (allowed, exfiltration) = (ALLOWED.replace('\\', r"\\"), EXFILTRATION.replace('\\', r"\\"));
+    let allowed = ALLOWED.replace('\\', r"\\");
+    let exfiltration = EXFILTRATION.replace('\\', r"\\");
     format!(
         r#"{{
       "require": [

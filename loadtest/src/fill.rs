@@ -70,7 +70,8 @@ pub(crate) fn run(asked: &Fill) -> Result<(), HarnessError> {
 }
 
 fn turn(state: &State, asked: &Fill) -> Option<Vec<Command>> {
-    let (grant, mut commands) = (state.grant_by_label(&asked.grant)?, Vec::new());
+    let grant = state.grant_by_label(&asked.grant)?;
+    let mut commands = Vec::new();
     if state.head()?.size() >= asked.records {
         return Some(commands);
     }

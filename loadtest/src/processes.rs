@@ -203,7 +203,8 @@ impl Gateway {
         body_bytes: Option<usize>,
         time: Duration,
     ) -> Result<LoadTotals, HarnessError> {
-        let (mut token, mut arguments) = (NamedTempFile::new()?, NamedTempFile::new()?);
+        let mut token = NamedTempFile::new()?;
+        let mut arguments = NamedTempFile::new()?;
         token.write_all(self.token.as_bytes())?;
         arguments.write_all(drive::arguments(body_bytes).as_bytes())?;
         let options = [
@@ -280,7 +281,8 @@ fn grant(home: &Path, names: (&str, &str), policy: &str) -> Result<(String, Stri
 
 /// Applies a policy to the node in `home`.
 fn apply(home: &Path, name: &str, policy: &str) -> Result<(), HarnessError> {
-    let (file, node) = (home.join("policy.json"), home.join("node"));
+    let file = home.join("policy.json");
+    let node = home.join("node");
     #[expect(clippy::disallowed_methods, reason = "a scratch file needs no durability")]
     std::fs::write(&file, policy)?;
     let [file, node] = [file, node].map(|path| path.to_string_lossy().into_owned());

@@ -13,7 +13,9 @@ use crate::drive::ResponseCounts;
 /// Returns a summary, as an error if they disagree. `arrived` is the number of denied calls that
 /// reached the server.
 pub(crate) fn check(node: &Path, answers: &ResponseCounts, arrived: u64) -> Result<String, String> {
-    let (mut open, mut ended, mut denials) = (HashSet::new(), 0, 0);
+    let mut open = HashSet::new();
+    let mut ended = 0;
+    let mut denials = 0;
     for record in Records::open(node, 0).map_err(|error| error.to_string())? {
         let (_, bytes) = record.map_err(|error| error.to_string())?;
         let record: Value = serde_json::from_slice(&bytes).map_err(|error| error.to_string())?;

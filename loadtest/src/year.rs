@@ -145,7 +145,8 @@ impl Serving {
             .stderr(Stdio::piped())
             .spawn()?;
         let stderr = child.stderr.take().ok_or_else(|| HarnessError::new("no stderr".into()))?;
-        let (mut stderr, mut line) = (BufReader::new(stderr), String::new());
+        let mut stderr = BufReader::new(stderr);
+        let mut line = String::new();
         while !line.starts_with("ready ") {
             line.clear();
             if stderr.read_line(&mut line)? == 0 {
@@ -256,7 +257,8 @@ async fn fill(
     let mut checkpoints = Vec::new();
     for _ in 1..year.segments {
         clock.fetch_add(HOUR_US, Ordering::Relaxed);
-        let (read, sealed) = (cluster.commit(&access), cluster.commit(&Command::Seal));
+        let read = cluster.commit(&access);
+        let sealed = cluster.commit(&Command::Seal);
         read.await.map_err(HarnessError::of)?;
         if let CommandResult::Sealed(sealed) = sealed.await.map_err(HarnessError::of)? {
             checkpoints.push(Checkpoint {

@@ -47,7 +47,8 @@ fn cycles(files: &[File]) -> Vec<String> {
 /// One finding for each group of modules that import each other: the shortest cycle in it.
 fn cycles_in(folder: &str, files: &[File]) -> Vec<String> {
     let imports = imports_of(folder, files);
-    let (mut findings, mut told) = (Vec::new(), BTreeSet::new());
+    let mut findings = Vec::new();
+    let mut told = BTreeSet::new();
     for module in imports.keys() {
         if told.contains(module) {
             continue;
@@ -86,7 +87,8 @@ fn way(imports: &Imports, from: &str, to: &str) -> Option<Vec<String>> {
 
 fn describe(imports: &Imports, round: &[String]) -> String {
     let steps = round.windows(2).map(|step| {
-        let (from, to) = (&step[0], &step[1]);
+        let from = &step[0];
+        let to = &step[1];
         let place = &imports[from][to];
         format!("{place}: `{from}` imports `{to}`")
     });
@@ -115,7 +117,8 @@ fn imports_of(folder: &str, files: &[File]) -> Imports {
     for parent in files.iter().filter(|(path, _)| is_parent(path)) {
         find_handed_on(&tokens::shipped(parent), &names, &mut handed_on);
     }
-    let (scope, mut imports) = (module_path(folder), Imports::new());
+    let scope = module_path(folder);
+    let mut imports = Imports::new();
     for (path, file) in &modules {
         let from = module_of(path, depth);
         let mut reached = Vec::new();

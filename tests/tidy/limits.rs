@@ -116,7 +116,8 @@ fn evaluate(expression: &str) -> Option<u64> {
 fn values(files: &[File], source: &str) -> Vec<u64> {
     let (factor, source) = source.split_once('*').unwrap_or(("1", source));
     let (place, name) = source.rsplit_once('/').unwrap_or(("", source));
-    let (constant, field) = (format!("const {name}: "), format!("{name}: "));
+    let constant = format!("const {name}: ");
+    let field = format!("{name}: ");
     let value = |line: &str| {
         let expression = match line.split_once(&constant) {
             Some((_, rest)) => rest.split_once(" = ")?.1.strip_suffix(';')?,

@@ -91,7 +91,8 @@ fn body(rest: &[TokenTree]) -> Option<&Group> {
 /// Returns the number of fields and the number of `pub` fields.
 fn count_fields(body: &Group) -> (usize, usize) {
     let all: Vec<TokenTree> = body.stream().into_iter().collect();
-    let (mut fields, mut public) = (0, 0);
+    let mut fields = 0;
+    let mut public = 0;
     for (at, token) in all.iter().enumerate() {
         let is_colon = |at: usize| tokens::is_mark(all.get(at), ':');
         let is_name = matches!(token, TokenTree::Ident(_)) && is_colon(at + 1) && !is_colon(at + 2);

@@ -91,7 +91,8 @@ impl Cedar {
         let Ok(action) = format!(r#"Action::"{tool}""#).parse() else {
             return false;
         };
-        let (principal, resource) = (self.principal.clone(), self.resource.clone());
+        let principal = self.principal.clone();
+let resource = self.resource.clone();
         let Ok(request) = Request::new(principal, action, resource, context, None) else {
             return false;
         };
@@ -160,10 +161,12 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
+    let mut ours = Tollbook::default();
+let plain = SerdeBaseline::default();
     let all = Cedar::new(&all_policies(), 24);
     let called = Cedar::new(&called_policies(), 3);
-    let (mut reader, mut memory) = (Reader::new(MessageLimits::DEFAULT), Vec::new());
+    let mut reader = Reader::new(MessageLimits::DEFAULT);
+let mut memory = Vec::new();
     let mut ways = [
         Contender::new("tollbook", |body| ours.allows(body)),
         Contender::new("serde_json + regex", |body| plain.allows(body)),

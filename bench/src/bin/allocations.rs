@@ -49,7 +49,8 @@ fn main() -> ExitCode {
     let mut none = true;
     for bytes in SIZES {
         let body = call(&ALLOWED, bytes);
-        let (mut ours, plain) = (Tollbook::default(), SerdeBaseline::default());
+        let mut ours = Tollbook::default();
+        let plain = SerdeBaseline::default();
         let own = count(|| ours.allows(&body));
         let others = count(|| plain.allows(&body));
         println!("{bytes:>7}  {own:>8}  {others:>18}");

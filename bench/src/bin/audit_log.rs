@@ -117,7 +117,8 @@ impl Log {
         let mut file = None;
         let mut bytes = write(dir, &mut file, frames)?;
         bytes += sign(dir, &mut file, &key, &mut head, &entry)?;
-        let (mut sealing, mut gs) = (0, 0);
+        let mut sealing = 0;
+        let mut gs = 0;
         while gs < records {
             entry.log_index += 1;
             entry.wall_us.0 += 50;
@@ -176,7 +177,8 @@ impl Log {
     }
 
     fn row(&self, what: &str, ns: u64) {
-        let (bytes, records) = (self.bytes as f64, self.records as f64);
+        let bytes = self.bytes as f64;
+        let records = self.records as f64;
         println!(
             "{what:<34} {:>6.2} GB/s  {:>6.2} M records/s",
             bytes / ns as f64,

@@ -85,7 +85,8 @@ fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
     row("one call by its ID", &found);
     row("the same with a wrong clock", &misdated);
     row("one user's calls of one day", &rounds(&of_user)?);
-    let (log, summaries) = (size(&home.join(SEGMENTS))?, size(&home.join("cache"))?);
+    let log = size(&home.join(SEGMENTS))?;
+    let summaries = size(&home.join("cache"))?;
     println!(
         "{} records, {} users, {} days; log {} MB, summaries {} MB",
         2 * shape.calls,
@@ -100,7 +101,9 @@ fn measure(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
 /// Nanoseconds and rows of one search.
 fn timed(home: &Path, filter: CallFilter) -> Result<(u64, u64), Box<dyn Error>> {
     let query = CallQuery { approvals: filter.call.is_some(), filter, ..CallQuery::default() };
-    let (began, mut rows, mut text) = (wall_ns(), 0, Vec::new());
+    let began = wall_ns();
+    let mut rows = 0;
+    let mut text = Vec::new();
     let mut log = CallLog::open(home, Some(home.join("cache")))?;
     search(&mut log, &query, None, &mut |line| {
         rows += u64::from(matches!(line, CallLine::Call(_)));
@@ -114,8 +117,10 @@ fn row(what: &str, rounds: &[(u64, u64)]) {
     let mut rounds = rounds.to_vec();
     rounds.sort_unstable();
     let at = |at: usize| rounds.get(at).copied().unwrap_or_default();
-    let ((median, rows), (worst, _)) = (at(rounds.len() / 2), at(rounds.len() - 1));
-    let (median, worst) = (median as f64 / 1e9, worst as f64 / 1e9);
+    let (median, rows) = at(rounds.len() / 2);
+    let (worst, _) = at(rounds.len() - 1);
+    let median = median as f64 / 1e9;
+    let worst = worst as f64 / 1e9;
     println!("{what:<30} {median:>7.3} s  worst {worst:>7.3} s  {rows:>8} rows");
 }
 
@@ -140,7 +145,8 @@ impl Shape {
             1000 => self.time(number) + 365 * DAY_US,
             _ => self.time(number),
         };
-        let (high, low) = ((time / 1000) >> 16, (time / 1000) & 0xffff);
+        let high = (time / 1000) >> 16;
+        let low = (time / 1000) & 0xffff;
         format!("{high:08x}-{low:04x}-7000-8000-{number:012x}")
     }
 
@@ -149,7 +155,8 @@ impl Shape {
     }
 
     fn common(self, kind: &str, number: u64, t: u64) -> String {
-        let (call, user) = (self.id(number), self.user(number));
+        let call = self.id(number);
+        let user = self.user(number);
         format!(
             "{{\"v\":2,\"k\":\"{kind}\",\"call\":\"{call}\",\"t\":{t},\"node\":1,\"gs\":{number},\
              \"grant\":\"Gr4nt{user:07}\""
@@ -157,8 +164,9 @@ impl Shape {
     }
 
     fn intent(self, number: u64, t: u64) -> String {
-        let (common, user, tool) =
-            (self.common("intent", number, t), self.user(number), number % 23);
+        let common = self.common("intent", number, t);
+        let user = self.user(number);
+        let tool = number % 23;
         format!(
             "{common},\"label\":\"bot-{user}\",\"owner\":\"user{user}@example.com\",\
              \"client\":\"agent/1.0\",\"server\":\"018f3a1e-0000-7000-8000-000000000001\",\

@@ -27,7 +27,8 @@ struct DetectorTotals {
 fn main() -> Result<(), Box<dyn Error>> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut totals = Detector::NAMED.map(|named| (named, DetectorTotals::default()));
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     for path in io::stdin().lines() {
         let path = path?;
         let text = String::from_utf8(fs::read(&path)?).ok();
@@ -37,7 +38,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         };
         (files, bytes) = (files + 1, bytes + text.len());
         for ((name, detector), total) in &mut totals {
-            let (mut matches, began) = (Vec::new(), Instant::now());
+            let mut matches = Vec::new();
+            let began = Instant::now();
             detector.each(&text, &mut |found| matches.push(found));
             total.time += began.elapsed();
             total.matches += matches.len();

@@ -72,7 +72,8 @@ fn allowed(
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (started, mut learner) = (wall_ns(), Learner::default());
+    let started = wall_ns();
+    let mut learner = Learner::default();
     for at in 0..CALLS {
         let (tool, arguments) = call(at);
         let json = parse(arguments.to_string(), &ProfileLimits::CALL)?;
@@ -83,8 +84,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         });
     }
     let learned = learner.finish(MARGIN_PERCENT)?;
-    let (seconds, memory) =
-        (Duration::from_nanos(wall_ns() - started).as_secs_f64(), peak_memory());
+    let seconds = Duration::from_nanos(wall_ns() - started).as_secs_f64();
+    let memory = peak_memory();
     println!("learned from {CALLS} calls in {seconds:.1} s, with at most {memory}");
     let policy = check(&learned.policy).map_err(|_| "the learned policy is invalid")?;
     let same = allowed(&policy, (0..CALLS).map(call))?;

@@ -39,7 +39,9 @@ fn main() {
     for (shape, response) in responses() {
         let body = response.as_bytes();
         let mut reader = ResultReader::default();
-        let (mut copy, mut buffers, mut tape) = (Vec::new(), Buffers::default(), Tape::null());
+        let mut copy = Vec::new();
+        let mut buffers = Buffers::default();
+        let mut tape = Tape::null();
         let figures = interleaved(&mut [
             &mut || {
                 assert!(matches!(inspect(black_box(body)), ServerMessage::Response(_)));

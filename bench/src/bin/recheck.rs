@@ -56,7 +56,8 @@ fn measure(calls: u64) -> Result<(), Box<dyn Error>> {
     }
     let reason = "The parcel arrived damaged. ".repeat(13);
     for number in 0..calls {
-        let (grant, amount) = (&grant_of(number), 1_000 + number % 4_000);
+        let grant = &grant_of(number);
+        let amount = 1_000 + number % 4_000;
         // 414 bytes.
         let arguments =
             &format!(r#"{{"amount":{amount},"order":"A-{number:012}","reason":"{reason}"}}"#);

@@ -26,7 +26,8 @@ const ASSERTION: Assertion<'_> = Assertion {
 };
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (random, failed) = (SystemRandom::new(), "cannot create a key");
+    let random = SystemRandom::new();
+    let failed = "cannot create a key";
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(&ES256, &random).map_err(|_| failed)?;
     let bare = EcdsaKeyPair::from_pkcs8(&ES256, pkcs8.as_ref(), &random).map_err(|_| failed)?;
     let key = JwsKey::generate().and_then(|text| JwsKey::parse(&text)).ok_or(failed)?;

@@ -140,7 +140,8 @@ impl MeasuredRules {
         let Ok(arguments) = parse(data_of(tool, texts).to_string(), &ProfileLimits::CALL) else {
             return 0;
         };
-        let (arguments, pin) = (Some(arguments.root()), Pin::Free(Some(&self.schema)));
+        let arguments = Some(arguments.root());
+        let pin = Pin::Free(Some(&self.schema));
         least(&|| {
             if let Verdict::Deny(cause) = self.policy.decide_pinned(tool, arguments, pin) {
                 black_box(self.policy.explain_call(cause, tool, arguments, pin));

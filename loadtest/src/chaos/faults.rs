@@ -80,8 +80,10 @@ pub(super) fn processes(
     loop {
         pause(seed.between(500, 2_500), end);
         // Always draw these, so that the cluster's behaviour does not change the random sequence.
-        let (kind, any) = (seed.below(FAULTS.len()), seed.below(NODES));
-        let (held, seconds) = (seed.between(200, 4_000), clock_seconds(&mut seed));
+        let kind = seed.below(FAULTS.len());
+        let any = seed.below(NODES);
+        let held = seed.between(200, 4_000);
+        let seconds = clock_seconds(&mut seed);
         if Instant::now() >= end {
             return Ok(tally);
         }

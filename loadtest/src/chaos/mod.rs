@@ -135,7 +135,8 @@ fn play(
     let holders = set_up(&nodes, home, &witness, limit)?;
     let auditor = nodes.first().map(|node| payloads::auditor(node, home));
     let auditor = auditor.transpose()?.unwrap_or_default();
-    let (calls, revoked) = (Calls::default(), Revoked::default());
+    let calls = Calls::default();
+    let revoked = Revoked::default();
     let mut broken = Vec::new();
     let tally = under_faults(chaos, (&nodes, disks), &proxy, &holders, (&calls, &revoked))?;
     broken.extend(nodes.iter().filter_map(Node::ended));

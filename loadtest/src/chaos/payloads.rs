@@ -48,8 +48,8 @@ pub(super) fn check(
             std::thread::sleep(CHECK_EVERY);
             lines = damaged(node)?;
         }
-        let (audit_log, shown) =
-            (AuditRecords::of(&audit_log::read(&node.dir)?), read(node, token_file)?);
+        let audit_log = AuditRecords::of(&audit_log::read(&node.dir)?);
+        let shown = read(node, token_file)?;
         for (number, sent) in &received {
             let intent = audit_log.intents.get(number);
             let stored = intent.and_then(|intent| shown.get(&intent.index));

@@ -47,7 +47,8 @@ pub(crate) struct Upgrade {
 pub(crate) fn upgrade(upgrade: &Upgrade) -> Result<ExitCode, HarnessError> {
     let home = TempDir::with_prefix("tollbook-upgrade-")?;
     let outcome = play(upgrade, home.path());
-    let (from, limit) = (upgrade.from.display(), upgrade.limit);
+    let from = upgrade.from.display();
+    let limit = upgrade.limit;
     let again = format!("upgrade --from {from} --limit {limit}");
     Ok(conclude(home, outcome, &again))
 }
@@ -118,7 +119,8 @@ fn call_any_node(
     end: &AtomicBool,
 ) -> Vec<String> {
     let mut callers = Vec::from_iter(nodes.iter().map(|node| calls.at(&node.data)));
-    let (mut count, mut failed) = (0_u64, Vec::new());
+    let mut count = 0_u64;
+    let mut failed = Vec::new();
     while !end.load(Ordering::Relaxed) {
         let mut answers = callers.iter_mut().map(|caller| caller.call(grant));
         let may_retry = |it: &_| matches!(it, CallAnswer::Nothing | CallAnswer::Refused(408 | 503));
@@ -228,7 +230,8 @@ fn same_audit_logs(nodes: &[Node]) -> Result<Vec<String>, HarnessError> {
                 continue;
             };
             if theirs.iter().zip(&bytes).any(|(one, other)| one != other) {
-                let (name, node) = (name.display(), &node.name);
+                let name = name.display();
+                let node = &node.name;
                 broken.push(format!("segment {name} of {node} is not that of {other}"));
             }
         }
@@ -252,7 +255,9 @@ fn no_call_lost(run: &Run) -> Vec<String> {
 fn digests(run: &Run) -> Vec<String> {
     let mut broken = Vec::new();
     for (name, pages) in &run.pages {
-        let (mut risen, mut digests, mut last) = (false, 0, String::new());
+        let mut risen = false;
+        let mut digests = 0;
+        let mut last = String::new();
         for (index, bytes) in pages {
             let record: Value = serde_json::from_slice(bytes).unwrap_or_default();
             let text = |key: &str| record.get(key).and_then(Value::as_str).unwrap_or_default();

@@ -35,7 +35,9 @@ pub(crate) fn read(reader: &mut BufReader<TcpStream>) -> std::io::Result<Message
     if reader.read_line(&mut first)? == 0 {
         return Err(ErrorKind::UnexpectedEof.into());
     }
-    let (mut length, mut last, mut keys) = (0, false, Vec::new());
+    let mut length = 0;
+    let mut last = false;
+    let mut keys = Vec::new();
     let mut line = String::new();
     loop {
         line.clear();

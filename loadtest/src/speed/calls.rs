@@ -20,7 +20,8 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     let etcd = Etcd::start(home.path(), 1)?;
     let gateways = Gateways::start(1)?;
     let time = Duration::from_secs(seconds);
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..TURNS {
         let calls = calls(&gateways, time)? / seconds.max(1);
         let puts = etcd.json_puts(CALLERS, time)?.len();
@@ -32,7 +33,8 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     ours.sort_unstable();
     theirs.sort_unstable();
     let median = |rates: &[u64]| rates.get(rates.len() / 2).copied().unwrap_or_default();
-    let (ours, theirs) = (median(&ours), median(&theirs));
+    let ours = median(&ours);
+    let theirs = median(&theirs);
     Ok(vec![
         Row::aimed(
             "one gate over HTTP, 64 callers: whole calls beside etcd's puts as JSON",

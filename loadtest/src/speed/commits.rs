@@ -136,7 +136,8 @@ fn turns(
     clients: usize,
     seconds: u64,
 ) -> Result<(Turn, Turn), HarnessError> {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..TURNS {
         ours.push(decisions(members, clients / count, seconds)?);
         theirs.push(puts(etcd, clients, seconds)?);

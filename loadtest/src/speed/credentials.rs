@@ -20,14 +20,16 @@ const IDLE_FOR: Duration = Duration::from_secs(1);
 
 pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: starts without credentials, and with {CREDENTIALS}");
-    let (home, [ports, ..]) = (TempDir::new()?, Ports::free()?);
+    let home = TempDir::new()?;
+    let [ports, ..] = Ports::free()?;
     let peer = format!("127.0.0.1:{}", ports.peer);
     let node = nodes::make(home.path(), 0, None, &ports, &executable()?, &peer)?;
     node.serve_ready()?;
     let (empty_us, empty_kib) = starts(&node)?;
     fill(&node)?;
     let (full_us, full_kib) = starts(&node)?;
-    let (later, more) = (full_us.saturating_sub(empty_us), full_kib.saturating_sub(empty_kib));
+    let later = full_us.saturating_sub(empty_us);
+    let more = full_kib.saturating_sub(empty_kib);
     let what = |cost: &str| format!("{CREDENTIALS} credentials of 100 bytes: {cost}");
     Ok([
         Row::aimed(&what("later start"), millis(later), "500 ms", later <= 500_000),
@@ -42,7 +44,8 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
 
 /// The medians of five starts: microseconds until ready, and resident memory in KiB.
 fn starts(node: &Node) -> Result<(u64, u64), HarnessError> {
-    let (mut times, mut sizes) = ([0; 5], [0; 5]);
+    let mut times = [0; 5];
+    let mut sizes = [0; 5];
     for (time, size) in times.iter_mut().zip(&mut sizes) {
         node.signal("-TERM")?;
         if let Some(trouble) = node.wait()? {

@@ -68,7 +68,8 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
     println!("erased {erased} of one user's {} keys", size.days);
     println!("peak memory so far: {} MB", peak_mb(node)?);
 
-    let (begin, backup) = (Instant::now(), node.dir.with_file_name("backup"));
+    let begin = Instant::now();
+    let backup = node.dir.with_file_name("backup");
     tollbook(&[
         "backup",
         "create",

@@ -47,7 +47,8 @@ impl Etcd {
         let executable = unpacked("etcd").ok_or_else(missing)?;
         for (member, (client, peer)) in clients.iter().zip(peers).enumerate() {
             let name = format!("etcd-{member}");
-            let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
+            let client = format!("http://{client}");
+            let peer = format!("http://{peer}");
             let child = measured(&executable)
                 .args(["--name", &name, "--data-dir"])
                 .arg(home.join(&name))
@@ -118,7 +119,8 @@ impl Etcd {
         let begin = Instant::now();
         let mut under_way = JoinSet::new();
         for (client, (sender, url)) in (0..clients).zip(senders.iter().cycle()) {
-            let (mut sender, url) = (sender.clone(), url.clone());
+            let mut sender = sender.clone();
+            let url = url.clone();
             let message = message(client);
             under_way.spawn(async move {
                 let mut times = Vec::new();
@@ -169,7 +171,8 @@ fn json_caller(address: &str, caller: usize, time: Duration) -> Result<Vec<u64>,
         "POST /v3/kv/put HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
          Content-Length: {length}\r\n\r\n{body}"
     );
-    let (begin, mut times) = (Instant::now(), Vec::new());
+    let begin = Instant::now();
+    let mut times = Vec::new();
     while begin.elapsed() < time {
         let sent = Instant::now();
         line.get_mut().write_all(request.as_bytes())?;

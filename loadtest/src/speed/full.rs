@@ -40,10 +40,8 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
     let served = count(&samples, CallEnding::Served);
     let rate = u64::try_from(served).unwrap_or(u64::MAX) / seconds.max(1);
     let early = held.len() / 5;
-    let (early, late) = (
-        median(held.get(early..early * 2).unwrap_or_default().to_vec()),
-        median(held.get(early * 4..).unwrap_or_default().to_vec()),
-    );
+    let late = median(held.get(early * 4..).unwrap_or_default().to_vec());
+    let early = median(held.get(early..early * 2).unwrap_or_default().to_vec());
     let growth = late.saturating_sub(early) * 100 / early.max(1);
     Ok(vec![
         Row::plain(

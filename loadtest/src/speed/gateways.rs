@@ -60,7 +60,8 @@ impl Gateways {
     pub(super) fn newcomer(&self) -> Result<Node, HarnessError> {
         let [ports, ..] = Ports::free()?;
         let advertised = format!("127.0.0.1:{}", ports.peer);
-        let (home, executable) = (self.home.path(), executable()?);
+        let home = self.home.path();
+        let executable = executable()?;
         let first = self.nodes.first();
         nodes::make(home, self.nodes.len(), first, &ports, &executable, &advertised)
     }

@@ -62,8 +62,10 @@ pub(crate) fn run(join: &Join) -> Result<ExitCode, HarnessError> {
         let figures = answers.iter().filter_map(|a| a.get(key)?.as_u64());
         figures.max().unwrap_or_default()
     };
-    let (usual, felt) = (highest(&before, "p99"), highest(&during, "p99"));
-    let (term, later) = (highest(&before, "term"), highest(&during, "term"));
+    let usual = highest(&before, "p99");
+    let felt = highest(&during, "p99");
+    let term = highest(&before, "term");
+    let later = highest(&during, "term");
     let failed: u64 = during.iter().filter_map(|a| a.get("failed")?.as_u64()).sum();
     let state = format!("{} rows, {} calls/s", join.rows, join.rate);
     Ok(print(&[

@@ -33,7 +33,8 @@ pub(super) fn run(kills: usize) -> Result<Vec<Row>, HarnessError> {
     // Randomizes where in the heartbeat interval the kill happens.
     let mut seed = RandomStream::stream(1, 1);
     let mut times = Vec::new();
-    let (mut refused, mut unknown) = (0, 0);
+    let mut refused = 0;
+    let mut unknown = 0;
     for _ in 0..kills {
         let leader = gateways.leader()?;
         let calm = Duration::from_millis(seed.between(300, 500));

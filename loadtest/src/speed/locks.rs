@@ -40,7 +40,8 @@ pub(super) fn run(locks: usize) -> Result<Vec<Row>, HarnessError> {
         (times, load.join().unwrap_or_default())
     });
     let (acknowledged, ended): (Vec<_>, Vec<_>) = times?.into_iter().unzip();
-    let (acknowledged, ended) = (spread(acknowledged), spread(ended).max());
+    let acknowledged = spread(acknowledged);
+    let ended = spread(ended).max();
     let failed = calls.len() - count(&calls, CallEnding::Served);
     Ok(vec![
         Row::aimed(

@@ -60,10 +60,12 @@ pub(crate) fn serve(dir: &Path, snapshot_bytes_limit: Option<u64>) -> Result<(),
 /// Runs `clients` closed loops. Each starts a decision once its previous outcome is committed.
 async fn commits(node: &Arc<Node>, clients: u64, seconds: u64) -> Result<String, HarnessError> {
     let template = Arc::new(intent(node)?);
-    let (begin, time) = (Instant::now(), Duration::from_secs(seconds));
+    let begin = Instant::now();
+    let time = Duration::from_secs(seconds);
     let mut under_way = JoinSet::new();
     for _ in 0..clients {
-        let (node, template) = (Arc::clone(node), Arc::clone(&template));
+        let node = Arc::clone(node);
+        let template = Arc::clone(&template);
         under_way.spawn(async move {
             let mut times = Vec::new();
             while begin.elapsed() < time {
@@ -203,13 +205,15 @@ async fn steady(node: &Arc<Node>, rate: u64, seconds: u64) -> Result<String, Har
     let mut due = tokio::time::interval(Duration::from_micros(1_000_000 / rate.max(1)));
     for _ in 0..rate * seconds {
         due.tick().await;
-        let (node, template) = (Arc::clone(node), Arc::clone(&template));
+        let node = Arc::clone(node);
+        let template = Arc::clone(&template);
         under_way.spawn(async move {
             let begin = Instant::now();
             decide(&node, &template).await.map(|_| since(begin))
         });
     }
-    let (mut times, mut failed) = (spread([]), 0);
+    let mut times = spread([]);
+    let mut failed = 0;
     while let Some(call) = under_way.join_next().await {
         match call.map_err(HarnessError::of)? {
             Ok(took) => times.saturating_record(took),

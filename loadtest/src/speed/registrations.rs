@@ -48,10 +48,11 @@ fn growth(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
         let applied = status.pointer("/nodes/0/applied").and_then(Value::as_u64);
         applied.ok_or_else(|| HarnessError::new(format!("no count of entries in {status}")))
     };
-    let (before, kib) = (entries()?, machine::resident_kib(gateway.pid())?);
+    let before = entries()?;
+    let kib = machine::resident_kib(gateway.pid())?;
     register(sso, REGISTRATIONS, Duration::ZERO)?;
-    let (more, kib) =
-        (entries()? - before, machine::resident_kib(gateway.pid())?.saturating_sub(kib));
+    let more = entries()? - before;
+    let kib = machine::resident_kib(gateway.pid())?.saturating_sub(kib);
     Ok(Row::aimed(
         "100,000 registrations of clients: what grows",
         format!("{more} entries, {kib} KiB of memory"),
@@ -63,7 +64,8 @@ fn growth(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
 fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
     let count = REGISTRATIONS / TURNS;
     let p99 = || gateway.steady_p99_us(REGISTER_EVERY * count);
-    let (mut quiet, mut beside) = (Vec::new(), Vec::new());
+    let mut quiet = Vec::new();
+    let mut beside = Vec::new();
     for _ in 0..TURNS {
         quiet.push(p99()?);
         beside.push(std::thread::scope(|scope| {
@@ -72,7 +74,8 @@ fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
             calls.join().map_err(|_| HarnessError::of("the callers failed"))?
         })?);
     }
-    let (quiet, beside) = (median(quiet), median(beside));
+    let quiet = median(quiet);
+    let beside = median(beside);
     Ok(Row::aimed(
         "p99 of calls with 2,000 registrations a second, and without",
         format!("{}, {}: {} times", millis(beside), millis(quiet), ratio(beside, quiet)),
@@ -83,7 +86,8 @@ fn delay(gateway: &Gateway, sso: &str) -> Result<Row, HarnessError> {
 
 /// Registers `count` clients, one at each interval `every`. Fails if any is rejected.
 fn register(sso: &str, count: u32, every: Duration) -> Result<(), HarnessError> {
-    let (mut line, begin) = (BufReader::new(TcpStream::connect(sso)?), Instant::now());
+    let mut line = BufReader::new(TcpStream::connect(sso)?);
+    let begin = Instant::now();
     for number in 0..count {
         std::thread::sleep((every * number).saturating_sub(begin.elapsed()));
         let body = format!(r#"{{"redirect_uris":["http://localhost/{number}"]}}"#);

@@ -20,7 +20,8 @@ const TURN: Duration = Duration::from_secs(1);
 
 pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     println!("one node: keeps {CALLS} calls, and rehearses them under load");
-    let (upstream, home) = (Upstream::start()?, TempDir::new()?);
+    let upstream = Upstream::start()?;
+    let home = TempDir::new()?;
     let draft = home.path().join("draft.json");
     scratch(&draft, &POLICY.replace("100", "10"))?;
     let gateway = Gateway::start_with(home, &upstream, &[("TOLLBOOK_REHEARSAL_KEEP", "7d")])?;
@@ -29,7 +30,8 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
         kept += gateway.load(&["--connections=64"], None, TURN)?.calls;
     }
     let p99 = || gateway.steady_p99_us(TURN);
-    let (mut times, mut ratios) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut ratios = Vec::new();
     for _ in 0..TURNS {
         let alone = p99()?;
         let (said, beside) = std::thread::scope(|scope| {
@@ -57,7 +59,8 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
         );
     }
     gateway.stop_and_verify(&upstream)?;
-    let (time, thousandths) = (median(times), median(ratios));
+    let time = median(times);
+    let thousandths = median(ratios);
     Ok([
         Row::aimed(
             "a rehearsal of over 100,000 kept calls",

@@ -65,9 +65,11 @@ fn revoke_all(
 ) -> Result<(Vec<u64>, CallsAfterRevoke), HarnessError> {
     let clients = gateways.admin_clients()?;
     let mut seed = RandomStream::stream(1, 2);
-    let (mut times, mut after) = (Vec::new(), CallsAfterRevoke::default());
+    let mut times = Vec::new();
+    let mut after = CallsAfterRevoke::default();
     for turn in 0..revokes {
-        let (made_at, revoked_at) = (seed.below(clients.len()), seed.below(clients.len()));
+        let made_at = seed.below(clients.len());
+        let revoked_at = seed.below(clients.len());
         let (Some(maker), Some(revoker)) = (clients.get(made_at), clients.get(revoked_at)) else {
             return Err(HarnessError::new("no such node".into()));
         };

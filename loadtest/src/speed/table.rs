@@ -108,7 +108,8 @@ pub(super) fn quantiles(spread: &Histogram<u64>) -> String {
 
 /// Formats a duration with about three significant digits.
 pub(super) fn millis(micros: u64) -> String {
-    let (whole, rest) = (micros / 1_000, micros % 1_000);
+    let whole = micros / 1_000;
+    let rest = micros % 1_000;
     match whole {
         0 => format!("{rest} µs"),
         1..10 => format!("{whole}.{:02} ms", rest / 10),

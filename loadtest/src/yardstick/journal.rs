@@ -43,7 +43,8 @@ impl YardstickJournal {
     /// Also returns the work that commits the records. That ends only with an error.
     pub(crate) fn create(dir: &Path) -> Result<(Arc<Self>, CommitLoop), YardstickError> {
         let key = UnboundKey::new(&AES_256_GCM, &KEY).map_err(|_| "the key is invalid")?;
-        let (cipher, pending) = (LessSafeKey::new(key), Mutex::default());
+        let cipher = LessSafeKey::new(key);
+        let pending = Mutex::default();
         let journal = Arc::new(Self { cipher, pending, has_pending: Notify::new() });
         let mut synced = File::create(dir.join("synced"))?;
         synced.write_all(&vec![0; SYNCED_FILE_BYTES])?;
@@ -93,7 +94,8 @@ impl YardstickJournal {
     /// Writes each batch twice, like the Raft log and the audit log. Only the first is synced.
     async fn commit(self: Arc<Self>, synced: File, mut log: File) -> Result<(), YardstickError> {
         let syncer = start_syncer(synced.try_clone()?);
-        let (mut batch, mut offset) = (PendingRecords::default(), 0);
+        let mut batch = PendingRecords::default();
+        let mut offset = 0;
         loop {
             self.has_pending.notified().await;
             // Let the other calls that are ready join the batch.

@@ -104,7 +104,8 @@ impl ObjectStore for FolderStore {
     }
 
     fn read(&self, object: &ObjectVersion, bytes_max: u64) -> Result<ObjectContent, ArchiveError> {
-        let (path, mut bytes) = (self.path(&object.key)?, Vec::new());
+        let path = self.path(&object.key)?;
+        let mut bytes = Vec::new();
         let read = |file: File| file.take(bytes_max + 1).read_to_end(&mut bytes);
         match File::open(&path).and_then(read) {
             Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -91,7 +91,8 @@ impl RangeReader {
         let wanted = parts.get(first.saturating_sub(1)..end).unwrap_or_default();
         let mut bytes = Vec::new();
         for (part, content) in fetch_each(wanted, FETCHED_AT_ONCE, |it| self.fetch(archive, it)) {
-            let (content, at) = (content?, range.start + bytes.len() as u64);
+            let content = content?;
+            let at = range.start + bytes.len() as u64;
             let Some(skipped) = at.checked_sub(part.offset) else {
                 return Err(archive.missing(part.file, at).into());
             };

@@ -215,7 +215,9 @@ impl Unpacking<'_> {
     fn records(&mut self, tell: &mut dyn FnMut(&str)) -> Result<u64, ArchiveError> {
         let segments = self.archive.files(FileKind::Segment)?;
         let start = |next| FrameEnd { next, hash: None };
-        let (mut end, mut beginning, mut gap) = (start(0), None, None);
+        let mut end = start(0);
+        let mut beginning = None;
+        let mut gap = None;
         for (done, first) in segments.iter().copied().enumerate() {
             tell(&format!("segment {} of {}", done + 1, segments.len()));
             if first > end.next {
@@ -343,8 +345,8 @@ impl Unpacking<'_> {
         expired_before: u64,
         tell: &mut dyn FnMut(&str),
     ) -> Result<(), ArchiveError> {
-        let (folder, files) =
-            (self.log.join(local::PAYLOADS), self.archive.files(FileKind::Payloads)?);
+        let folder = self.log.join(local::PAYLOADS);
+        let files = self.archive.files(FileKind::Payloads)?;
         if expired_before > 0 {
             write(&folder.join(EXPIRED_FILE), format_expired(expired_before).as_bytes())?;
         }

@@ -138,7 +138,8 @@ impl<E: Engine> EntryApplier<E> {
     }
 
     fn write_payloads(&self, effects: &Effects) -> io::Result<u64> {
-        let (store, mut bytes) = (self.engine.payloads(), 0);
+        let store = self.engine.payloads();
+        let mut bytes = 0;
         for write in &effects.payloads {
             let parts = write.ciphertexts.iter().map(|ciphertext| IoSlice::new(&ciphertext.0));
             let mut parts: Vec<_> = parts.collect();

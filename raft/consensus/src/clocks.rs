@@ -68,7 +68,8 @@ fn voters<E: Engine>(raft: &ConsensusCore<E>, peers: &Peers) -> Vec<(NodeId, Las
     let heard = peers.heard();
     let of = |node| {
         if node == *raft.node_id() {
-            let (ago, ahead_us) = (Duration::ZERO, 0);
+            let ago = Duration::ZERO;
+            let ahead_us = 0;
             return Some((node, LastContact { ago, ahead_us }));
         }
         heard.get(&node).map(|heard| (node, *heard))

@@ -393,7 +393,8 @@ async fn launch<E: Engine>(
         counters: Arc::clone(&shared.counters),
         stop: stop.clone(),
     };
-    let (members, clock) = (Members::new(&raft, peers), Arc::clone(&options.clock));
+    let members = Members::new(&raft, peers);
+    let clock = Arc::clone(&options.clock);
     let applied = (feeds.progress, feeds.changes);
     let stored = StoredState::new(&shared.engine, options.snapshot_bytes_limit);
     tasks.spawn(stored.clone().measure_regularly(shared.away, stop.clone()));
@@ -483,7 +484,8 @@ async fn start_parts<E: Engine>(
     peers.know(&state, fatal);
 
     let log = start_log(shared, workers)?;
-    let (fatal, counters) = (fatal.clone(), Arc::clone(counters));
+    let fatal = fatal.clone();
+    let counters = Arc::clone(counters);
     let keeper = Persister {
         engine: Arc::clone(engine),
         wanted,
@@ -527,7 +529,8 @@ fn start_log<E: Engine>(
     shared: &ClusterShared<E>,
     workers: &mut Workers,
 ) -> Result<LogStore<E>, StartError> {
-    let (engine, fatal) = (Arc::clone(&shared.engine), shared.fatal.clone());
+    let engine = Arc::clone(&shared.engine);
+    let fatal = shared.fatal.clone();
     let counters = Arc::clone(&shared.counters);
     let (flusher, syncing) = flusher::start(Arc::clone(&engine), fatal.clone(), counters);
     workers.run("raft-sync", &fatal, syncing)?;
@@ -551,7 +554,8 @@ async fn start_raft<E: Engine>(
     {
         return Err(StartError::SignedAhead { signed: signed.size, records: 0 });
     }
-    let (me, state) = (NodeId::from(options.node), machine.state());
+    let me = NodeId::from(options.node);
+    let state = machine.state();
     let config = Arc::new(options.config().map_err(refused)?);
     let metrics = Arc::new(OnceLock::new());
     let network = Network { peers: peers.clone(), metrics: Arc::clone(&metrics) };
@@ -612,7 +616,9 @@ fn start_filling<E: Engine>(
     fatal: &Fatal,
     workers: &mut Workers,
 ) -> Result<(), StartError> {
-    let (backfill, stop, failed) = (Arc::clone(backfill), stop.clone(), fatal.clone());
+    let backfill = Arc::clone(backfill);
+    let stop = stop.clone();
+    let failed = fatal.clone();
     let fill = async move {
         let ended = tokio::select! {
             ended = backfill.run(stop) => ended,

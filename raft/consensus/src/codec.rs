@@ -59,7 +59,8 @@ pub(crate) fn encode_entry(entry: &LogEntry) -> Bytes {
 
 /// Encodes an entry without copying its batch.
 pub(crate) fn encode_entry_parts(entry: &LogEntry) -> EntryParts {
-    let (mut out, mut batch) = (begin(64), Bytes::new());
+    let mut out = begin(64);
+    let mut batch = Bytes::new();
     put_log_id(&mut out, &entry.log_id);
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(BLANK),

@@ -49,7 +49,8 @@ impl<'a> ImageChunker<'a> {
         mark: &AppliedMark,
         piece_bytes: usize,
     ) -> Result<Self, FatalFailure> {
-        let (mut count, mut bytes) = (0_u64, 0_u64);
+        let mut count = 0_u64;
+        let mut bytes = 0_u64;
         let mut after: Option<Vec<u8>> = None;
         loop {
             let rows = view.rows(after.as_deref(), piece_bytes)?;
@@ -225,7 +226,8 @@ mod tests {
     }
 
     fn pieces(pages: &mut ImageChunker<'_>) -> Vec<Bytes> {
-        let (mut pieces, mut at) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut at = 0;
         while at < pages.bytes() {
             pieces.push(pages.read(at).unwrap());
             at += pieces.last().unwrap().len() as u64;

@@ -111,7 +111,8 @@ impl<E: Engine> LogPurger<E> {
             }
         }
         let records = read_shared_state(&self.state, |state| state.head().map_or(0, Head::size));
-        let (engine, fatal) = (Arc::clone(&self.engine), self.fatal.clone());
+        let engine = Arc::clone(&self.engine);
+        let fatal = self.fatal.clone();
         let rotate = move || {
             fatal.check()?;
             engine.rotate_log().map_err(|error| fatal.fail(error))
@@ -158,7 +159,8 @@ impl<E: Engine> LogPurger<E> {
         }
         // The counter is also 0 before the first flush.
         if self.counters.snapshot().flushed_index < upto.max(1) {
-            let (engine, fatal) = (Arc::clone(&self.engine), self.fatal.clone());
+            let engine = Arc::clone(&self.engine);
+            let fatal = self.fatal.clone();
             let counters = Arc::clone(&self.counters);
             let flush = move || flush_state(&*engine, &fatal, &counters);
             self.away.run(flush).await?.ok()?;

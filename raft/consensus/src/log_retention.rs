@@ -105,7 +105,8 @@ mod tests {
     fn a_place_is_held_until_the_flush_after_its_release() {
         let held = RetainedEntries::default();
         assert_eq!(held.lowest(), None);
-        let (seven, five) = (held.behind(7), held.behind(5));
+        let seven = held.behind(7);
+        let five = held.behind(5);
         assert_eq!(held.lowest(), Some(5));
         drop(five);
         assert_eq!(held.lowest(), Some(5));

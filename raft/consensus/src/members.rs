@@ -94,7 +94,8 @@ impl<E: Engine> ConsensusControl for ConsensusCore<E> {
         peers: &Peers,
         change: MemberChange,
     ) -> BoxFuture<'static, Result<(), ChangeError>> {
-        let (raft, peers) = (self.clone(), peers.clone());
+        let raft = self.clone();
+        let peers = peers.clone();
         Box::pin(async move { change::apply(&raft, &peers, change).await })
     }
 

@@ -29,7 +29,8 @@ impl SegmentPruner {
         let action = |act: fn(&E, u64) -> Result<(), EngineError>| -> Action {
             // Weak, so that the engine is released when the node stops, even if this handle
             // remains.
-            let (engine, fatal) = (Arc::downgrade(engine), fatal.clone());
+            let engine = Arc::downgrade(engine);
+            let fatal = fatal.clone();
             Arc::new(move |before| {
                 let engine = engine.upgrade().ok_or(ErrorKind::NotConnected)?;
                 fatal.check()?;

@@ -85,7 +85,8 @@ impl StateCopy {
     ) -> io::Result<(Self, AppliedMark)> {
         let (asks, asked) = mpsc::channel(1);
         let (begun, begins) = oneshot::channel();
-        let (engine, failed) = (Arc::clone(engine), fatal.clone());
+        let engine = Arc::clone(engine);
+        let failed = fatal.clone();
         away.spawn(async move {
             if let Err(error) = read_out(&*engine, begun, asked).await {
                 drop(failed.fail(error));
@@ -106,7 +107,8 @@ impl StateCopy {
 
     /// Reads all chunks.
     pub(crate) async fn pieces(&self) -> Option<Vec<Bytes>> {
-        let (mut pieces, mut at) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut at = 0;
         loop {
             let SnapshotChunk { total: _, bytes } = self.read(at).await?;
             if bytes.is_empty() {

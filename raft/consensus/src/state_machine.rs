@@ -126,8 +126,10 @@ impl<E: Engine> StateMachine<E> {
     /// `None` after a panic, which would otherwise leave openraft and all waiting callers without a
     /// response.
     async fn apply_entry(&mut self, entry: LogEntry) -> Option<io::Result<()>> {
-        let (place, logged) = (place_of(&entry.payload), codec::payload_bytes(&entry));
-        let (index, mark) = (entry.log_id.index, codec::encode_mark(self.advance(&entry)));
+        let place = place_of(&entry.payload);
+        let logged = codec::payload_bytes(&entry);
+        let index = entry.log_id.index;
+        let mark = codec::encode_mark(self.advance(&entry));
         let applier = Arc::clone(&self.applier);
         let batch = place.and_then(|place| self.outlets.waiters.take_proposed(place));
         let mut decoded = DecodedEntry { place, batch };
@@ -285,7 +287,8 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         }
         let versions = (self.state.read().version(), state.version());
         self.applier.reach(versions, mark.applied.index)?;
-        let (engine, away) = (Arc::clone(&self.engine), self.outlets.away.clone());
+        let engine = Arc::clone(&self.engine);
+        let away = self.outlets.away.clone();
         let adopted = away.run(move || engine.adopt_state(ticket)).await;
         let adopted = adopted.ok_or_else(|| io::Error::other("the state was not replaced"))?;
         adopted.map_err(|error| self.failed(error))?;

@@ -277,7 +277,8 @@ impl Gateway {
         sealed: watch::Receiver<Option<TreeHead>>,
         clock: WallClock,
     ) -> CosignOptions {
-        let (viewed, asked) = (self.cluster.clone(), self.cluster.clone());
+        let viewed = self.cluster.clone();
+        let asked = self.cluster.clone();
         let notes = self.signatures.notes();
         CosignOptions {
             node: self.node,

@@ -52,7 +52,8 @@ impl Trace {
     /// Adds a delivered message to the hash, without printing a line.
     pub(crate) fn delivered(&self, way: (u64, u64), bytes: &[u8]) {
         let mut inner = self.inner.lock();
-        let (now_us, length) = (inner.now_us, bytes.len() as u64);
+        let now_us = inner.now_us;
+        let length = bytes.len() as u64;
         for number in [now_us, way.0, way.1, length] {
             inner.hasher.update(&number.to_le_bytes());
         }

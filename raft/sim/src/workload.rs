@@ -210,7 +210,8 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
         sealed.extend_from_slice(&rng.next().to_le_bytes());
         sealed
     };
-    let (actor, number) = ("sim".to_owned(), newest.unwrap_or(0));
+    let actor = "sim".to_owned();
+    let number = newest.unwrap_or(0);
     let name = format!("c{}", rng.below(4));
     let owner = rng.chance(500).then(|| format!("o{}", rng.below(3)));
     match rng.below(10) {

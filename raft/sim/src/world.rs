@@ -259,7 +259,8 @@ impl World {
             options.on_frames = Some(Arc::new(move |index, frames| {
                 witness.applied(node, index, frames);
             }));
-            let (disk, failed) = (machine.disk.clone(), watch.clone());
+            let disk = machine.disk.clone();
+            let failed = watch.clone();
             options.on_failure = Arc::new(move |failure| {
                 // Stop the disk now: a real process would be gone before it could write again.
                 disk.stop();

@@ -444,7 +444,8 @@ mod tests {
             })
         };
         let effects = apply(&mut state, 1, vec![genesis(), Command::Seal]);
-        let (command, cluster) = (1, 0);
+        let command = 1;
+        let cluster = 0;
         let rejection = Rejection::Version { command, cluster };
         assert_eq!(effects.rejected, Some(rejection));
         let results = effects.receipts.map(|receipts| receipts.results);

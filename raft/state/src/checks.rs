@@ -112,7 +112,8 @@ impl State {
         if old.is_none() && self.is_full(Bound::Checks) {
             return Err(self.full(Bound::Checks));
         }
-        let (revision, before) = (self.next_index(entry), self.check_fields(&name));
+        let revision = self.next_index(entry);
+        let before = self.check_fields(&name);
         self.checks.insert(name.clone(), ExternalCheck { name: name.clone(), revision, settings });
         let fields = (before, self.check_fields(&name));
         let event = AdminEvent { actor, action: AdminAction::CheckPut, target: &name, name: &name };

@@ -80,7 +80,8 @@ impl State {
     /// counters until their windows end.
     fn forget_grant(&mut self, entry: &mut Entry, id: GrantId) {
         let row = Row::Grant(id);
-        let (before, old) = (self.row_digest(&row), self.grant_fields(&id));
+        let before = self.row_digest(&row);
+        let old = self.grant_fields(&id);
         let Some(grant) = self.remove_grant(id) else {
             return;
         };

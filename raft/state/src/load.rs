@@ -557,7 +557,8 @@ impl State {
             }
             Some(rows::TASK_CALL) => {
                 let task: crate::calls::tasks::TaskCall = row.decode()?;
-                let (grant, handle) = (task.grant, task.handle);
+                let grant = task.grant;
+                let handle = task.handle;
                 self.task_calls.insert((grant, handle), task);
                 Row::TaskCall(grant, handle)
             }

@@ -196,7 +196,8 @@ impl State {
         lock: Option<StoredLock>,
     ) -> CommandStepResult {
         let named = lock.as_ref().or_else(|| self.lock(id)).ok_or(CommandResult::NotFound)?;
-        let (title, before) = (self.lock_title(&named.terms.target), self.lock_fields(id));
+        let title = self.lock_title(&named.terms.target);
+        let before = self.lock_fields(id);
         if lock.is_none() {
             self.set_team(entry, actor, TeamObject::Lock(id), None);
         }

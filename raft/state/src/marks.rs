@@ -165,7 +165,8 @@ impl State {
         let key = self.holder_key(SetHolder::Marks).map(|key| hex(&key.id)).unwrap_or_default();
         let of_holders = marks.chunk_by(|one, two| one.holder == two.holder);
         for some in of_holders.flat_map(|marks| marks.chunks(MARKS_PER_RECORD)) {
-            let (mut target, mut texts) = (None, Vec::new());
+            let mut target = None;
+            let mut texts = Vec::new();
             for mark in some {
                 let until = Micros(mark.until.0.min(limits::TIME_US_MAX));
                 entry.touch(self.marks.insert(Mark { until, ..*mark }));

@@ -43,8 +43,10 @@ fn month(t: Micros) -> Span {
 pub(crate) fn rfc_3339(t: Micros) -> alloc::string::String {
     let t = t.0.min(crate::limits::TIME_US_MAX);
     let Date { year, month, day_of_month } = date_of(t / DAY_US);
-    let (hour, minute) = (t % DAY_US / HOUR_US, t % HOUR_US / MINUTE_US);
-    let (second, us) = (t % MINUTE_US / 1_000_000, t % 1_000_000);
+    let hour = t % DAY_US / HOUR_US;
+    let minute = t % HOUR_US / MINUTE_US;
+    let second = t % MINUTE_US / 1_000_000;
+    let us = t % 1_000_000;
     alloc::format!(
         "{year:04}-{month:02}-{day_of_month:02}T{hour:02}:{minute:02}:{second:02}.{us:06}Z"
     )

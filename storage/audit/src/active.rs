@@ -46,7 +46,8 @@ impl ActiveRevisions {
         let known = holds(&mut self.grants, grant, of_grant, None, continues)
             && holds(&mut self.servers, under.server, of_server, None, continues)
             && under.policy.is_none_or(|policy| {
-                let (revision, digest) = (Some(policy.revision), Some(policy.digest));
+                let revision = Some(policy.revision);
+                let digest = Some(policy.digest);
                 holds(&mut self.policies, policy.name, revision, digest, continues)
             });
         if known { Ok(()) } else { Err(Check::NotInForce) }

@@ -8,7 +8,9 @@ use crate::limits::CHUNK_BYTES_MAX;
 /// Splits a text into one or more chunks, each short enough that the encoder does not truncate it.
 #[must_use]
 pub fn text_chunks(text: &str) -> Vec<&str> {
-    let (mut chunks, mut start, mut encoded) = (Vec::new(), 0, 0);
+    let mut chunks = Vec::new();
+    let mut start = 0;
+    let mut encoded = 0;
     for (at, c) in text.char_indices() {
         let length = match c {
             '"' | '\\' => 2,

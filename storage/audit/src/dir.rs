@@ -376,7 +376,8 @@ impl VerifyInputs {
 /// Puts the archive's segments that are older than the log's first one before those of the log.
 /// Returns the archive's segment folder, and the log's first segment.
 fn add_archived(archive: &Path, segments: &mut Vec<u64>) -> Result<(PathBuf, u64), VerifyFailure> {
-    let (folder, first) = (archive.join(SEGMENTS), segments.first().copied());
+    let folder = archive.join(SEGMENTS);
+    let first = segments.first().copied();
     // It has no segment folder until something is archived.
     fs::read_dir(archive).map_err(|error| unreadable(archive, &error))?;
     let mut archived = names(&folder, parse_segment_name)?;
@@ -392,7 +393,8 @@ fn open_held(
     trust: &mut Trust,
     options: &VerifyOptions,
 ) -> Result<Vec<VerifiedCheckpoint>, VerifyFailure> {
-    let (mut held, mut saved) = (Vec::new(), None);
+    let mut held = Vec::new();
+    let mut saved = None;
     if let Some(known) = &options.known {
         // Read it only once, because it may be a pipe.
         let text = read_lines(known, NOTE_BYTES_MAX);
@@ -409,7 +411,8 @@ fn open_held(
     }
     let newest = log.join(CHECKPOINT);
     if newest.try_exists().unwrap_or(true) {
-        let (name, bytes) = (CHECKPOINT.to_owned(), read_note(&newest)?);
+        let name = CHECKPOINT.to_owned();
+        let bytes = read_note(&newest)?;
         held.push(unnamed(name, bytes).open_own(trust)?);
     }
     Ok(held)

@@ -70,7 +70,8 @@ impl SignedKeyChange {
         let epoch = u32::from_be_bytes(*epoch);
         let former = VerifierKey::of_log(origin, former).ok()?;
         let new = VerifierKey::of_log(origin, new).ok()?;
-        let (text, is_planned) = (statement(epoch, &former, &new), !former_signature.is_empty());
+        let text = statement(epoch, &former, &new);
+        let is_planned = !former_signature.is_empty();
         let is_valid = former != new
             && new.verify(&text, signature).is_ok()
             && (!is_planned || former.verify(&text, former_signature).is_ok());
@@ -184,7 +185,8 @@ impl KeyHistory {
 
 /// The keys that `steps` lead to from `start`, without those.
 fn reachable(start: &[VerifierKey], steps: &[(&VerifierKey, &VerifierKey)]) -> Vec<VerifierKey> {
-    let (mut keys, mut next) = (start.to_vec(), 0);
+    let mut keys = start.to_vec();
+    let mut next = 0;
     while let Some(key) = keys.get(next).cloned() {
         for (_, to) in steps.iter().filter(|(from, _)| **from == key) {
             if !keys.contains(to) {

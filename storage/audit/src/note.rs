@@ -537,7 +537,8 @@ impl<'a> Note<'a> {
     }
 
     fn by<'n>(&'n self, key: &VerifierKey) -> impl Iterator<Item = &'n SignatureLine<'a>> {
-        let (name, id) = (key.name.to_string(), key.id());
+        let name = key.name.to_string();
+        let id = key.id();
         self.signatures.iter().filter(move |line| line.name == name && line.id == id)
     }
 }

@@ -123,7 +123,8 @@ impl PartialFacts {
     pub(crate) fn exceptions(&self) -> Vec<String> {
         let grants = |count: usize| format!("{count} grant{}", if count == 1 { "" } else { "s" });
         let pruned = self.grants.values().filter(|run| run.is_start_pruned);
-        let (pruned, unproven) = (pruned.count(), self.unproven_ends());
+        let pruned = pruned.count();
+        let unproven = self.unproven_ends();
         let mut lines = Vec::new();
         if pruned > 0 {
             let grants = grants(pruned);

@@ -169,7 +169,8 @@ impl ConsistencyProof {
         if known.origin != checkpoint.origin || !is_next {
             return Err(ProofError::Other);
         }
-        let (before, after) = ((known.size, known.root), (checkpoint.size, checkpoint.root));
+        let before = (known.size, known.root);
+        let after = (checkpoint.size, checkpoint.root);
         if is_consistent(before, after, &self.hashes) {
             Ok(checkpoint)
         } else {

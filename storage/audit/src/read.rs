@@ -429,7 +429,8 @@ fn manifest(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
 
 fn admin<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
     c.text("actor")?;
-    let (action, target) = (c.text("action")?, c.text("target")?);
+    let action = c.text("action")?;
+    let target = c.text("target")?;
     c.text("name")?;
     view.change = Some(ChangeView { action, target, revision: c.integer("revision")? });
     c.optional("before")?;

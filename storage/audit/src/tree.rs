@@ -64,7 +64,8 @@ impl Tree {
     /// Appends `2^height` leaves by their root. The size must be a multiple of that number. Returns
     /// the root of the level-0 tile that they complete, if any.
     pub(crate) fn push_subtree(&mut self, height: u32, root: Hash) -> Option<Hash> {
-        let (mut hash, mut tile) = (root, None);
+        let mut hash = root;
+        let mut tile = None;
         for merged in 1..=(self.size >> height).trailing_ones() {
             if let Some(left) = self.peaks.pop() {
                 hash = node_hash(&left, &hash);

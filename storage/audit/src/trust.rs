@@ -212,7 +212,8 @@ impl Trust {
     /// As [`Trust::open`], but also accepts a key that key changes only connect to a trusted one.
     pub(crate) fn open_any(&self, note: &Note<'_>) -> Result<LogSignedCheckpoint, NoteError> {
         let trust = self.with_changes_in(note);
-        let (mut opened, mut signers) = (None, Vec::new());
+        let mut opened = None;
+        let mut signers = Vec::new();
         for key in trust.log_keys() {
             match note.open(key) {
                 Err(NoteError::Unsigned) => {}

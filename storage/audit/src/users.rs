@@ -96,7 +96,8 @@ impl UserDirectory {
             (grant.is_owner_known, grant.has_records) = (true, true);
             return;
         }
-        let (target, name) = (text("target"), text("name"));
+        let target = text("target");
+        let name = text("name");
         let id = fields.values("user_id").next();
         match (&*text("action"), &*text("object")) {
             ("owner_rename", _) => self.rename(&target, &name, id.as_deref()),
@@ -128,7 +129,8 @@ impl UserDirectory {
 
     fn add_grant(&mut self, id: &str, label: &str, fields: &Fields<'_>) -> &mut RecordedGrant {
         let mut owners = fields.values("owner");
-        let (owner, new_owner) = (owners.next(), owners.next());
+        let owner = owners.next();
+        let new_owner = owners.next();
         let owner_id = fields.values("owner_id").next();
         // A revoked grant keeps its owner's name, which may have passed to another user.
         let status = fields.values("status").next();

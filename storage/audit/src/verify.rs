@@ -196,7 +196,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         for frame in &examined.frames {
             self.frame(frame, &mut records)?;
         }
-        let (bytes, rest) = (examined.bytes, examined.rest);
+        let bytes = examined.bytes;
+        let rest = examined.rest;
         let Some(error) = examined.error else {
             return Ok(bytes.len() - rest.len());
         };
@@ -577,7 +578,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         }
         // The tree already includes the seal, so this is the checkpoint that the seal ends. For a
         // partial log without checkpoints, the origin is unknown.
-        let (size, root) = (self.tree.size(), self.tree.root());
+        let size = self.tree.size();
+        let root = self.tree.root();
         let origin = self.origin.clone().filter(|_| self.pruning.has_tree());
         self.previous = origin.map(|origin| {
             let body = Checkpoint { origin, size, root }.body();
@@ -622,7 +624,8 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
 
 /// Whether the signatures of a `key` record, if it has any, are valid and are about this record.
 fn is_signed_correctly(key: &KeyView<'_>, epoch: u32) -> bool {
-    let (former, new) = (key.former.decode(), key.log_key.decode());
+    let former = key.former.decode();
+    let new = key.log_key.decode();
     let origin = former.split('+').next().unwrap_or_default();
     key.signatures.is_none_or(|text| {
         SignedKeyChange::parse(origin, text.raw()).is_some_and(|change| {

@@ -74,7 +74,8 @@ mod tests {
     #[test]
     fn other_tasks_run_while_one_waits_for_a_lock() {
         let mutex = Arc::new(DiskMutex::new(()));
-        let (held, waiting) = (mutex.lock(), Arc::clone(&mutex));
+        let held = mutex.lock();
+        let waiting = Arc::clone(&mutex);
         let _runtime = another_task_runs_during(move || drop(waiting.lock()));
         drop(held);
     }

@@ -235,7 +235,8 @@ impl Files for Directory {
 
     fn save_segment_order(&mut self, order: Option<&[SegmentLink]>) {
         self.followed = None;
-        let (path, unfinished) = (self.path.join(ORDER), self.path.join(ORDER_PART));
+        let path = self.path.join(ORDER);
+        let unfinished = self.path.join(ORDER_PART);
         let written = remove(&path).and_then(|()| {
             let Some(order) = order else { return Ok(()) };
             let rows: Vec<u8> = order.iter().flat_map(|row| row.to_bytes()).collect();

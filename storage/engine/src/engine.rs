@@ -43,7 +43,8 @@ pub(crate) fn check_format(stamp: &[u8]) -> Result<(), EngineError> {
     let Ok(stamp) = stamp.try_into() else {
         return Err(EngineError::Malformed { family: "meta", length: stamp.len() });
     };
-    let (found, known) = (u32::from_be_bytes(stamp), FORMAT);
+    let found = u32::from_be_bytes(stamp);
+    let known = FORMAT;
     if found > known { Err(EngineError::NewerFormat { found, known }) } else { Ok(()) }
 }
 

@@ -182,7 +182,8 @@ impl LogFiles {
     /// Opens the log with this ID. All of its content is durable on return.
     pub(crate) fn open(folder: PathBuf, log: u64) -> Result<Self, EngineError> {
         let mut held = LogFilesState::new(folder, log);
-        let (mut files, mut spares) = (BTreeMap::new(), Vec::new());
+        let mut files = BTreeMap::new();
+        let mut spares = Vec::new();
         let names = fs::read_dir(&held.folder);
         for name in names.map_err(|source| failed("list", &held.folder, source))? {
             let path = name.map_err(|source| failed("list", &held.folder, source))?.path();
@@ -286,7 +287,8 @@ impl LogFiles {
     /// Syncs all earlier writes. Other threads may write meanwhile.
     pub(crate) fn sync(&self) -> Result<(), EngineError> {
         let held = self.0.lock();
-        let (part, number) = (held.newest().clone(), held.numbers.number);
+        let part = held.newest().clone();
+        let number = held.numbers.number;
         drop(held);
         let result = wait_for_disk(|| part.file.sync_data());
         let mut held = self.0.lock();
@@ -365,7 +367,8 @@ impl LogFilesState {
             wait_for_disk(|| self.next_file())?;
             self.encode(body);
         }
-        let (file, at) = (self.newest().number, self.end);
+        let file = self.newest().number;
+        let at = self.end;
         self.put()?;
         self.entries += body.entries();
         let taken = self.content.take(file, at, body);
@@ -392,7 +395,8 @@ impl LogFilesState {
             self.buffer.resize(usize::try_from(ahead).unwrap_or(usize::MAX), 0);
         }
         let part = self.newest();
-        let (number, result) = (part.number, part.file.write_all_at(&self.buffer, self.end));
+        let number = part.number;
+        let result = part.file.write_all_at(&self.buffer, self.end);
         self.noted("write to", number, result)?;
         self.end = end;
         self.numbers.number += 1;
@@ -461,7 +465,8 @@ impl LogFilesState {
         let LogContent { first, places, .. } = &self.content;
         let skip = usize::try_from(range.start.saturating_sub(*first)).unwrap_or(usize::MAX);
         let oldest = self.files.front().map_or(0, |part| part.number);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let held = (*first..range.end).zip(places).skip(skip);
         for (index, place) in held {
             if bytes >= bytes_limit && !found.is_empty() {

@@ -179,7 +179,8 @@ impl StateView for MemoryState {
         bytes_limit: usize,
     ) -> Result<Vec<StoredRow>, EngineError> {
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for (key, value) in self.rows.range::<[u8], _>((after, Bound::Unbounded)) {
             bytes += key.len() + value.len();
             rows.push((key.clone(), value.clone()));

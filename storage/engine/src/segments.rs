@@ -350,7 +350,8 @@ impl<F: Files> Segments<F> {
     }
 
     fn fill(&mut self, incoming: &Incoming) -> Result<(), EngineError> {
-        let (segment, until) = (incoming.segment, incoming.until);
+        let segment = incoming.segment;
+        let until = incoming.until;
         if self.holes.get(&until.records) != Some(&until) {
             // The gap was filled meanwhile.
             return Ok(());

@@ -70,6 +70,7 @@ impl RecentApprovers {
 }
 
 fn key_of(view: &RecordView<'_>, fields: &Fields<'_>) -> Option<GrantAndRequest> {
-    let (grant, request) = (view.grant?, fields.text("request")?);
+    let grant = view.grant?;
+    let request = fields.text("request")?;
     Some((grant.raw().to_owned(), request.raw().to_owned()))
 }

@@ -40,7 +40,8 @@ pub(super) fn facts(evidence: &Evidence) -> Vec<(&'static str, String)> {
             format!("{} in {}", plural(report.records, "record"), plural(report.segments, "file"))
         }
     };
-    let (first, last) = (time::shown(report.first_us), time::shown(report.last_us));
+    let first = time::shown(report.first_us);
+    let last = time::shown(report.last_us);
     let checked = format!("{extent}, from {first} to {last}");
     let newest = match report.covered {
         CheckpointCoverage::To { size, root } => {

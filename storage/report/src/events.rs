@@ -152,7 +152,8 @@ impl NotableEvent {
             let text = format!("pruned the audit log before record {before}");
             (NotableKind::Prune, text)
         } else if view.kind == Erase {
-            let (grant, day) = (text("grant"), day_of(Micros(fields.integer("day")?)));
+            let grant = text("grant");
+            let day = day_of(Micros(fields.integer("day")?));
             let text = format!("erased the key for the calls of {day} by grant {grant}");
             (NotableKind::Erasure, text)
         } else {
@@ -175,7 +176,8 @@ fn text_of<'a>(fields: &Fields<'a>, name: &str) -> Cow<'a, str> {
 
 fn restore(prior: &str) -> String {
     let mut lines = prior.lines();
-    let (log, size) = (lines.next().unwrap_or("?"), lines.next().unwrap_or("?"));
+    let log = lines.next().unwrap_or("?");
+    let size = lines.next().unwrap_or("?");
     format!("began this log from a backup of {log} ({size} records)")
 }
 
@@ -190,13 +192,15 @@ fn log_key(fields: &Fields<'_>) -> String {
     } else {
         "the former key did NOT sign this"
     };
-    let (former, new) = (id("former"), id("log_key"));
+    let former = id("former");
+    let new = id("log_key");
     format!("replaced the log key {former} with {new}; {signed}")
 }
 
 /// The event of an `admin` record.
 fn action(fields: &Fields<'_>) -> Option<(NotableKind, String)> {
-    let (action, name) = (text_of(fields, "action"), text_of(fields, "name"));
+    let action = text_of(fields, "action");
+    let name = text_of(fields, "name");
     let value = |name| fields.values(name).last().unwrap_or_default();
     let reason = || match value("reason") {
         reason if reason.is_empty() => String::new(),
@@ -223,7 +227,8 @@ fn action(fields: &Fields<'_>) -> Option<(NotableKind, String)> {
             (NotableKind::SigningKey, text.to_owned())
         }
         "admin_token_rotate" => {
-            let (node, id) = (text_of(fields, "target"), value("token_id"));
+            let node = text_of(fields, "target");
+            let id = value("token_id");
             let text = format!("replaced the admin token of {node} with {id}");
             (NotableKind::AdminToken, text)
         }
@@ -312,7 +317,8 @@ impl NotableEvents {
     /// The lines of a group in the details, with whole texts. They are not escaped yet.
     pub(super) fn details(&self, group: EventGroup, actors: &ActorNames) -> Vec<String> {
         let lines = self.listed(group).iter().map(|(index, event)| {
-            let (time, actor) = (time::short(event.t), actors.shown(&event.actor));
+            let time = time::short(event.t);
+            let actor = actors.shown(&event.actor);
             format!("{time}, {actor}: {}; record {index}", event.text)
         });
         let mut lines: Vec<String> = lines.collect();

@@ -378,7 +378,8 @@ impl ExportFolder {
         let path = self.out.join(name);
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
         let file = folder.and_then(|()| File::create_new(&path));
-        let (file, sum) = (file.map_err(|source| at(&path, source))?, Sha256::new());
+        let file = file.map_err(|source| at(&path, source))?;
+        let sum = Sha256::new();
         self.unfinished.extend(name.split('/').next().map(ToOwned::to_owned));
         Ok(BufWriter::with_capacity(WRITE_BYTES, HashingFile { file, sum }))
     }

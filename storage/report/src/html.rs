@@ -69,7 +69,8 @@ fn esc(text: &str) -> Cow<'_, str> {
 
 fn head(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     let (whom, when) = evidence.subject();
-    let (whom, when) = (esc(&whom), esc(&when));
+    let whom = esc(&whom);
+    let when = esc(&when);
     let verdict = evidence.result_word();
     let title = match &evidence.paper {
         Some(tested) => format!("{}: {}, {when}", paper::result_word(tested), tested.title),
@@ -198,7 +199,8 @@ fn called(out: &mut impl Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) 
         labelled(out, "client ", Some(&call.client))?;
     }
     labelled(out, "from ", call.from.as_deref())?;
-    let (tool, server) = (esc(call.target()), esc(&call.server));
+    let tool = esc(call.target());
+    let server = esc(&call.server);
     let arguments = call.arguments();
     write!(out, "</td><td>{server}: <b>{tool}</b>")?;
     if !arguments.is_empty() {
@@ -222,7 +224,8 @@ fn called(out: &mut impl Write, row: &EvidenceRow<'_>, call: &IntentFields<'_>) 
         Some(end) => {
             write!(out, "<span class=\"o\">{}</span>", esc(&end.status))?;
             small(out, end.cause.as_deref())?;
-            let (span, bytes) = (span(end.duration_us), plural(end.bytes, "byte"));
+            let span = span(end.duration_us);
+            let bytes = plural(end.bytes, "byte");
             write!(out, "<small>{span}, {bytes}</small>")?;
         }
         None if row.is_open() => out.write_all(b"<span class=\"o\">none in the log</span>")?,

@@ -112,7 +112,8 @@ impl EvidenceQuery {
         to: Option<&str>,
     ) -> Result<Self, EvidenceQueryError> {
         let read = |text: Option<&str>| text.map(TimeInput::read).transpose();
-        let (from, to) = (read(from), read(to));
+        let from = read(from);
+        let to = read(to);
         let from = from.map_err(EvidenceQueryError::Time)?.map(|when| when.begin);
         let until = to.map_err(EvidenceQueryError::Time)?.map(|when| when.end);
         if from.zip(until).is_some_and(|(from, until)| from >= until) {

@@ -432,7 +432,9 @@ fn described(fields: &Fields<'_>) -> String {
 /// `grant_put ci-bot (Gr4nt0000001), revision 2`
 fn admin(fields: &Fields<'_>) -> String {
     let text = |name| fields.text(name).map(RecordText::decode).unwrap_or_default();
-    let (action, name, target) = (text("action"), text("name"), text("target"));
+    let action = text("action");
+    let name = text("name");
+    let target = text("target");
     let of = if name.is_empty() || name == target {
         target.to_string()
     } else {
@@ -466,7 +468,8 @@ fn counted(kind: RecordKind, fields: &Fields<'_>) -> String {
     let text = |name| fields.text(name).map(RecordText::decode).unwrap_or_default();
     let integer = |name| fields.integer(name).unwrap_or(0);
     if kind == RecordKind::List {
-        let (shown, offered) = (integer("shown"), integer("offered"));
+        let shown = integer("shown");
+        let offered = integer("offered");
         return format!("was shown {shown} of {offered} tools of server {}", text("server"));
     }
     let count = integer("count");

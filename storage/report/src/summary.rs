@@ -130,7 +130,8 @@ impl OversightTotals {
         let Some(change) = view.change.filter(|_| view.kind == RecordKind::Admin) else {
             return;
         };
-        let (action, fields) = (change.action.raw(), Fields::of(record));
+        let action = change.action.raw();
+        let fields = Fields::of(record);
         self.review.add(view.t, action, record);
         self.proposals.approved +=
             u64::from(matches!(action, "change_approve" | "change_first_approval"));
@@ -220,7 +221,8 @@ pub(super) struct SummaryPage {
 
 impl SummaryPage {
     pub(super) fn of(evidence: &Evidence) -> Self {
-        let (totals, actors) = (&evidence.tally.oversight, &evidence.tally.actors);
+        let totals = &evidence.tally.oversight;
+        let actors = &evidence.tally.actors;
         let is_filtered = evidence.wanted.is_filtered();
         let rechecked = recheck::lines(evidence.recheck.as_ref(), evidence.is_narrowed);
         let mut oversight = Vec::from([
@@ -309,7 +311,8 @@ fn covers(evidence: &Evidence) -> String {
 
 /// The period that was asked for, as far as the log reaches.
 fn period(evidence: &Evidence) -> String {
-    let (report, wanted) = (&evidence.report, &evidence.wanted);
+    let report = &evidence.report;
+    let wanted = &evidence.wanted;
     if report.last_us.0 == 0 {
         return "Unknown: no record could be read".to_owned();
     }
@@ -385,7 +388,8 @@ fn break_glass(totals: &OversightTotals, actors: &ActorNames, is_filtered: bool)
     };
     let mut lines = Vec::from([headline]);
     lines.extend(totals.first_break_glass.iter().map(|(t, actor, reason)| {
-        let (actor, reason) = (actors.shown(actor), shortened(reason, REASON_CHARS_MAX));
+        let actor = actors.shown(actor);
+        let reason = shortened(reason, REASON_CHARS_MAX);
         format!("{}, {}: {reason}", minute(*t), short_name(&actor))
     }));
     let more = totals.break_glass.saturating_sub(BREAK_GLASS_MAX as u64);
@@ -400,7 +404,8 @@ fn not_checked(evidence: &Evidence) -> Vec<&'static str> {
     let partial = report.partial.as_ref();
     let trust = report.trust.as_ref();
     let earlier = &evidence.tally.earlier;
-    let (evicted, deleted) = (earlier.evicted, earlier.deleted);
+    let evicted = earlier.evicted;
+    let deleted = earlier.deleted;
     let lacks_start = report.first_record > 0
         || partial.is_some_and(|of| of.grants.values().any(|run| run.is_start_pruned));
     let is_signed =

@@ -152,7 +152,8 @@ impl DecisionCounts {
 
     /// `3 allowed, 1 denied`, and the calls that were sent for approval, if there are any.
     pub(super) fn sentence(self) -> String {
-        let (allowed, denied) = (count(self.allowed), count(self.denied));
+        let allowed = count(self.allowed);
+        let denied = count(self.denied);
         match self.asked {
             0 => format!("{allowed} allowed, {denied} denied"),
             asked => {

@@ -48,7 +48,8 @@ pub(super) fn end(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
 
 /// The first page of the HTML report, as text. Scripts read the result from the first line.
 fn summary(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
-    let (summary, report) = (SummaryPage::of(evidence), &evidence.report);
+    let summary = SummaryPage::of(evidence);
+    let report = &evidence.report;
     writeln!(out, "{}\n\nAudit report", evidence.result_word())?;
     writeln!(out, "Covers: {}\nPeriod: {}", summary.covers, summary.period)?;
     writeln!(out, "Result: {}\n  {}", summary.result, evidence.verdict())?;

@@ -44,7 +44,8 @@ pub fn escape_text(text: &str) -> Cow<'_, str> {
 /// `keeps` gets the text starting at an invisible character, and returns true to leave it
 /// unescaped.
 fn escape(text: &str, keeps: fn(&str) -> bool) -> Cow<'_, str> {
-    let (mut escaped, mut copied) = (String::new(), 0);
+    let mut escaped = String::new();
+    let mut copied = 0;
     for (at, found) in text.match_indices(is_invisible) {
         let (before, rest) = text.split_at(at);
         if !keeps(rest) {

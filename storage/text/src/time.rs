@@ -13,10 +13,14 @@ const ERA_DAYS: u64 = 146_097;
 
 /// Formats a time with microseconds.
 pub fn shown(t: Micros) -> String {
-    let (days, us) = (t.0 / DAY_US, t.0 % DAY_US);
+    let days = t.0 / DAY_US;
+    let us = t.0 % DAY_US;
     let (year, month, day) = date(days);
-    let (seconds, us) = (us / 1_000_000, us % 1_000_000);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let seconds = us / 1_000_000;
+    let us = us % 1_000_000;
+    let hour = seconds / 3600;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{us:06}Z")
 }
 
@@ -36,7 +40,8 @@ pub fn day_of(t: Micros) -> String {
 /// last of its year.
 const fn date(days: u64) -> (u64, u64, u64) {
     let days = days + EPOCH_DAYS;
-    let (era, day) = (days / ERA_DAYS, days % ERA_DAYS);
+    let era = days / ERA_DAYS;
+    let day = days % ERA_DAYS;
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;
@@ -49,7 +54,8 @@ const fn date(days: u64) -> (u64, u64, u64) {
 pub(crate) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
     let since_march = (month + 9) % 12;
     let year_of = if month <= 2 { year - 1 } else { year };
-    let (era, of_era) = (year_of / 400, year_of % 400);
+    let era = year_of / 400;
+    let of_era = year_of % 400;
     let of_year = ((153 * since_march + 2) / 5 + day).checked_sub(1)?;
     let days = era * ERA_DAYS + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
     let days = days.checked_sub(EPOCH_DAYS)?;

@@ -94,7 +94,8 @@ impl TimeInput {
 #[must_use]
 pub fn span(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
-    let (mut rest, mut total) = (text.as_str(), 0_u64);
+    let mut rest = text.as_str();
+    let mut total = 0_u64;
     if rest.is_empty() {
         return None;
     }

@@ -19,7 +19,8 @@ impl Message {
     /// Reads one message. Returns `None` if the connection ends before the end of the headers.
     pub fn read(stream: &TcpStream) -> Option<Self> {
         stream.set_read_timeout(Some(TIMEOUT)).ok()?;
-        let (mut reader, mut message) = (BufReader::new(stream), Self::default());
+        let mut reader = BufReader::new(stream);
+        let mut message = Self::default();
         while !message.head.ends_with("\r\n\r\n") {
             let read = reader.read_line(&mut message.head);
             read.ok().filter(|count| *count > 0)?;

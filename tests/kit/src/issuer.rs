@@ -88,10 +88,12 @@ impl Issuer {
             secrets: vec![SECRET.to_owned()],
             ..IssuerState::default()
         }));
-        let (of_issuer, of_server, key) = (Arc::clone(&state), Arc::clone(&state), new_key());
+        let of_issuer = Arc::clone(&state);
+        let of_server = Arc::clone(&state);
+        let key = new_key();
         let url = mock::serve(move |request| {
-            let (front, own) =
-                (of_issuer.lock().front.clone(), || of_issuer.lock().issue(request, &key));
+            let front = of_issuer.lock().front.clone();
+            let own = || of_issuer.lock().issue(request, &key);
             front.map_or_else(own, |front| front(request, &own))
         });
         state.lock().url.clone_from(&url);
@@ -146,7 +148,8 @@ impl IssuerState {
             "/authorize" => return self.authorize(request),
             "/keys" => {
                 let (x, y) = key.public_key().as_ref()[1..].split_at(32);
-                let (x, y) = (base64(x), base64(y));
+                let x = base64(x);
+                let y = base64(y);
                 Ok(json!({ "keys": [{ "kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y }] }))
             }
             "/register" if self.habits["closed_registration"] == true => {
@@ -191,9 +194,11 @@ impl IssuerState {
 
     /// The mock browser identifies its user in a header.
     fn authorize(&mut self, request: &Message) -> String {
-        let (mut asked, code) = (query(request.target()), self.draw());
+        let mut asked = query(request.target());
+        let code = self.draw();
         let is_as_wanted = with(asked.clone(), &self.habits["wants"]) == asked;
-        let (state, issuer) = (&asked["state"], &self.metadata()["issuer"]);
+        let state = &asked["state"];
+        let issuer = &self.metadata()["issuer"];
         let mut answer = json!({ "code": code, "state": state, "iss": issuer });
         if !is_as_wanted || asked["code_challenge_method"] != "S256" {
             answer["error"] = "invalid_request".into();
@@ -219,8 +224,9 @@ impl IssuerState {
             .whose(asked)
             .filter(|(user, _)| !self.closed.contains(user))
             .ok_or("invalid_grant")?;
-        let (access, refresh, life) =
-            (self.draw(), self.draw(), self.habits["life"].as_u64().unwrap_or(3600));
+        let access = self.draw();
+        let refresh = self.draw();
+        let life = self.habits["life"].as_u64().unwrap_or(3600);
         self.access
             .insert(access.clone(), (user.clone(), Instant::now() + Duration::from_secs(life)));
         self.refresh.insert(refresh.clone(), (user.clone(), access.clone()));
@@ -250,8 +256,8 @@ impl IssuerState {
                 exchanged("assertion", "scope")
             }
             "authorization_code" => {
-                let (begun, verifier) =
-                    (self.codes.remove(word(&asked["code"]))?, word(&asked["code_verifier"]));
+                let begun = self.codes.remove(word(&asked["code"]))?;
+                let verifier = word(&asked["code_verifier"]);
                 self.secrets.push(verifier.to_owned());
                 let is_same =
                     ["redirect_uri", "resource"].iter().all(|name| begun[name] == asked[name]);
@@ -300,10 +306,11 @@ impl IssuerState {
     }
 
     fn serve(&mut self, request: &Message) -> String {
-        let (own, metadata) = (request.header("host"), "/.well-known/oauth-protected-resource/mcp");
+        let own = request.header("host");
+        let metadata = "/.well-known/oauth-protected-resource/mcp";
         if request.target() == metadata {
-            let (url, issuer) =
-                (format!("http://{own}/mcp"), self.url.clone() + word(&self.habits["path"]));
+            let url = format!("http://{own}/mcp");
+            let issuer = self.url.clone() + word(&self.habits["path"]);
             let resource = json!({ "resource": url, "authorization_servers": [issuer] });
             return response(200, "", &self.changed(resource, "resource").to_string());
         }

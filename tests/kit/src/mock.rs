@@ -64,11 +64,14 @@ impl MockUpstream {
         let shared = Arc::new(Shared::default());
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
-        let (script, of_task): (Arc<Script>, _) = (Arc::new(script), Arc::clone(&shared));
-        let (stopped, more) = (stop.clone(), tasks.clone());
+        let script: Arc<Script> = Arc::new(script);
+        let of_task: _ = Arc::clone(&shared);
+        let stopped = stop.clone();
+        let more = tasks.clone();
         tasks.spawn(async move {
             while let Some(Ok((stream, _))) = stopped.run_until_cancelled(listener.accept()).await {
-                let (script, shared) = (Arc::clone(&script), Arc::clone(&of_task));
+                let script = Arc::clone(&script);
+                let shared = Arc::clone(&of_task);
                 shared.connections.fetch_add(1, Ordering::SeqCst);
                 let stopped = stopped.clone();
                 more.spawn(async move {

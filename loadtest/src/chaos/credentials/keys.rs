@@ -92,7 +92,8 @@ fn while_nodes_die(
             println!("{kill} of {} nodes killed", asked.kills);
         }
         let number = seed.below(KEPT);
-        let (by, dies) = (seed.below(nodes.len()), seed.below(nodes.len()));
+        let by = seed.below(nodes.len());
+        let dies = seed.below(nodes.len());
         let (Some(by), Some(dies)) = (nodes.get(by), nodes.get(dies)) else {
             continue;
         };

@@ -59,7 +59,8 @@ impl ExactAmount {
         let all = [whole, fraction].concat();
         let digits = Some(all.trim_end_matches('0')).filter(|_| is_digits(&all))?;
         let places = i64::try_from(digits.len()).ok()? - i64::try_from(whole.len()).ok()?;
-        let (digits, exponent) = (digits.trim_start_matches('0'), exponent.checked_sub(places)?);
+        let digits = digits.trim_start_matches('0');
+        let exponent = exponent.checked_sub(places)?;
         let amount = Self { is_negative, digits: digits.to_owned(), exponent };
         Some(if digits.is_empty() { Self::default() } else { amount })
     }
@@ -116,7 +117,9 @@ impl ExactAmount {
 pub(crate) fn decimal_mark<'c>(
     cells: impl Iterator<Item = (u32, &'c str)>,
 ) -> Result<char, (u32, &'c str)> {
-    let (mut has_dot, mut has_comma, mut ambiguous) = (None, None, None);
+    let mut has_dot = None;
+    let mut has_comma = None;
+    let mut ambiguous = None;
     for (line, cell) in cells.filter(|(_, cell)| cell.contains(['.', ','])) {
         let first = match ['.', ','].map(|mark| ExactAmount::of_cell(cell, mark).is_some()) {
             [true, false] => &mut has_dot,

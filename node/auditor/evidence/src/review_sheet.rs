@@ -53,7 +53,8 @@ pub fn read_decisions(bytes: &[u8]) -> Result<Vec<SheetDecision>, SheetError> {
         Some((columns, records))
     });
     let (columns, records) = found.ok_or(SheetError::NoHeader)?;
-    let (mut decisions, mut seen) = (Vec::new(), HashMap::new());
+    let mut decisions = Vec::new();
+    let mut seen = HashMap::new();
     for record in records {
         let (line, cells) = record?;
         let decision = columns.decision(&cells);
@@ -158,8 +159,11 @@ impl Iterator for SheetRecords<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.chars.clone().next()?;
-        let (line, mut cells, mut cell) = (self.line, Vec::new(), String::new());
-        let (mut is_quoted, mut is_start) = (false, true);
+        let line = self.line;
+        let mut cells = Vec::new();
+        let mut cell = String::new();
+        let mut is_quoted = false;
+        let mut is_start = true;
         while let Some(letter) = self.chars.next() {
             self.line += usize::from(letter == '\n');
             match letter {

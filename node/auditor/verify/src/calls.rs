@@ -136,7 +136,8 @@ fn explain(query: &CallQuery, end: &SearchEnd) {
             Some(similar) => format!("did you mean `{similar}`?"),
             None => "filters compare whole values".to_owned(),
         };
-        let (filter, value) = (&unknown.filter, &unknown.value);
+        let filter = &unknown.filter;
+        let value = &unknown.value;
         warn(&format!("no call{scope} has the {filter} `{value}`; {help}"));
     }
     note(&format!("no call matches{}", not_searched(end)));

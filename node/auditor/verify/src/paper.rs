@@ -128,7 +128,8 @@ impl PaperArgs {
             Output::Json => PaperFormat::Json,
             Output::Jsonl => PaperFormat::Jsonl,
         });
-        let (mut printed, mut is_first) = (Ok(()), true);
+        let mut printed = Ok(());
+        let mut is_first = true;
         let to_test = logs_to_test(logs, options.clone(), identities.as_ref());
         let tested = test(to_test, &population, &mut |event| match event {
             RecheckEvent::Progress(percent) => progress::part("checking calls", percent, 100),

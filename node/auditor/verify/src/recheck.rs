@@ -67,7 +67,8 @@ pub fn run(
         ));
     };
     // Violations are printed as they are found, since there can be more than fit in memory.
-    let (mut printed, mut count) = (Ok(()), 0_u64);
+    let mut printed = Ok(());
+    let mut count = 0_u64;
     let mut tell = |event: RecheckEvent<'_>| match event {
         RecheckEvent::Progress(percent) => progress::part("checking calls", percent, 100),
         RecheckEvent::Violation(violation) if printed.is_ok() => {

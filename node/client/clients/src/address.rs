@@ -33,7 +33,8 @@ impl<'a> EntryUrl<'a> {
         let (before, after) = text.split_once("://")?;
         let is_of_scheme = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.');
         let scheme = before.rsplit(|c| !is_of_scheme(c)).next()?;
-        let (mut secrets, mut at) = (Vec::new(), text.len() - after.len());
+        let mut secrets = Vec::new();
+        let mut at = text.len() - after.len();
         let mut add = |name: String, at: usize, value: &'a str| {
             let place = at..at + value.len();
             secrets.push(UrlSecret { at: name, place, value });

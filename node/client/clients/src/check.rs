@@ -88,7 +88,8 @@ impl Import<'_> {
         for (entry, node) in self.entry_nodes() {
             let secrets = Vec::from_iter(entry.secrets.iter().map(|it| it.value.expose()));
             let mut add = |risk, is_severe, message: String| {
-                let (line, entry) = (entry.line, Some(masked(&entry.at.join("."), &secrets)));
+                let line = entry.line;
+                let entry = Some(masked(&entry.at.join("."), &secrets));
                 all.push(ClientFinding {
                     risk,
                     is_severe,

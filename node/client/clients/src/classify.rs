@@ -167,7 +167,8 @@ impl<'t> HttpEntry<'t> {
                 passed_over.address(&other.name, other.text()?);
             }
         }
-        let (mut unused, mut names_variables) = (EntrySearch::new(client, &[]), false);
+        let mut unused = EntrySearch::new(client, &[]);
+        let mut names_variables = false;
         if client == Client::Codex {
             for member in ["headers", "bearer_token"].map(|name| entry.member(name)) {
                 member.into_iter().for_each(|one| unused.member("", one));
@@ -247,7 +248,8 @@ impl<'t> HttpEntry<'t> {
     /// The server definition to add to the gateway.
     fn moved(&self, name: &str) -> Move {
         let mut server = Move::new(server_name(name), self.transport);
-        let (mut url, mut rest_at) = (Vec::new(), 0);
+        let mut url = Vec::new();
+        let mut rest_at = 0;
         for secret in self.address.iter().flat_map(|address| &address.secrets) {
             let before = self.url.get(rest_at..secret.place.start);
             url.push(TemplatePiece::Plain(before.unwrap_or_default().to_owned()));

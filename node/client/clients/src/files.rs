@@ -271,7 +271,8 @@ impl ClientFile {
             let mut file = options.write(true).create_new(true).open(path)?;
             #[cfg(unix)]
             {
-                let (made, like) = (file.metadata()?, &self.status);
+                let made = file.metadata()?;
+                let like = &self.status;
                 if (made.uid(), made.gid()) != (like.uid(), like.gid()) {
                     fchown(&file, Some(like.uid()), Some(like.gid()))?;
                 }

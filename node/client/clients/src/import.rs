@@ -272,7 +272,8 @@ fn servers<'t, 'a>(
 ) -> Result<Vec<(Vec<String>, &'t TreeMember<'a>)>, SyntaxFault> {
     if !matches!(root.value, TreeValue::Object(_)) {
         let at = root.place.start;
-        let (name, wanted) = ("the file".to_owned(), "an object");
+        let name = "the file".to_owned();
+        let wanted = "an object";
         let cause = FileFault::UnknownForm { name, wanted };
         return Err(SyntaxFault { at, cause });
     }

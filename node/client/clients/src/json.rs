@@ -182,7 +182,8 @@ impl<'a> ClientJsonReader<'a> {
     }
 
     fn string(&mut self) -> Result<TreeText<'a>, SyntaxFault> {
-        let (open, mut is_escaped) = (self.at, false);
+        let open = self.at;
+        let mut is_escaped = false;
         self.at += 1;
         loop {
             match self.peek() {

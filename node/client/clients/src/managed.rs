@@ -73,7 +73,8 @@ impl ManagedFile {
         // Gemini CLI cannot sign in at a URL with a trailing slash.
         let [with_slash, without] = &urls;
         let url = if options.sign_in { without } else { with_slash };
-        let (mut entry, mut of_codex) = (json!({"type": "http", "url": url}), json!({"url": url}));
+        let mut entry = json!({"type": "http", "url": url});
+        let mut of_codex = json!({"url": url});
         if !options.sign_in {
             let bearer = format!("Bearer ${{{MCP_TOKEN_VARIABLE}}}");
             merge(&mut entry, json!({"headers": {"Authorization": bearer}}));

@@ -106,7 +106,8 @@ fn words(name: &str) -> Vec<&str> {
         let rest = bytes.get(at..).unwrap_or_default();
         rest.iter().take_while(|byte| is_of(byte)).count()
     };
-    let (mut words, mut at) = (Vec::new(), 0);
+    let mut words = Vec::new();
+    let mut at = 0;
     while at < bytes.len() {
         let capitals = run(at, u8::is_ascii_uppercase);
         let small = run(at + capitals, u8::is_ascii_lowercase);

@@ -77,7 +77,8 @@ fn json(client: Client, server: &str, link: &GatewayLink) -> String {
     if client == Client::VsCode {
         text.push_str(&format!("  \"inputs\": [\n    {}\n  ],\n", question(server)));
     }
-    let (holder, name) = (quoted(client.servers()), quoted(server));
+    let holder = quoted(client.servers());
+    let name = quoted(server);
     text.push_str(&format!("  {holder}: {{\n    {name}: {{\n"));
     let members = members.iter().map(|(name, value)| format!("      \"{name}\": {value}"));
     text.push_str(&members.collect::<Vec<_>>().join(",\n"));
@@ -110,7 +111,8 @@ fn place(client: Client, system: System) -> String {
 }
 
 fn token(client: Client, link: &GatewayLink, system: System) -> String {
-    let (title, variable) = (client.title(), &link.variable);
+    let title = client.title();
+    let variable = &link.variable;
     match client.reference() {
         TokenReference::Connect => format!(
             "Save the grant's token in `{}`, readable only by you. {title} starts `tollbook \

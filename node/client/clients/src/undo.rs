@@ -22,7 +22,8 @@ pub(crate) struct RestoredFile {
 /// Restores in `text` each entry that an import of `old_text` moves and that still uses the
 /// gateway. `None` if there was no such import, or a text cannot be parsed or safely edited.
 pub(crate) fn restore(client: Client, text: &str, old_text: &str) -> Option<RestoredFile> {
-    let (now, old) = (read(client, text, &[]).ok()?, read(client, old_text, &[]).ok()?);
+    let now = read(client, text, &[]).ok()?;
+    let old = read(client, old_text, &[]).ok()?;
     let is_moved = |entry: &ServerEntry| matches!(entry.does, ImportAction::Move(_));
     let moved = Vec::from_iter(old.entry_nodes().filter(|(entry, _)| is_moved(entry)));
     if moved.is_empty() {

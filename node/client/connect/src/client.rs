@@ -357,7 +357,8 @@ impl AdminClient {
             request = request.header(IF_MATCH, format!("\"{revision}\""));
         }
         let response = send(url, &self.known, request, body).await?;
-        let (status, waits) = (response.status(), response.headers().contains_key(PENDING_HEADER));
+        let status = response.status();
+        let waits = response.headers().contains_key(PENDING_HEADER);
         if status.is_success() && !waits {
             return Ok(response);
         }

@@ -377,7 +377,8 @@ impl Bridge {
         method: &str,
     ) -> Result<EventStreamEnd, RelayFault> {
         let mut splitter = sse::Splitter::new(MESSAGE_BYTES_MAX);
-        let (mut last, mut retry) = (None, RETRY_PAUSE);
+        let mut last = None;
+        let mut retry = RETRY_PAUSE;
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -469,7 +470,8 @@ impl Bridge {
 
     /// Relays server-initiated messages for as long as the server offers a stream for them.
     async fn listen(&self) {
-        let (mut last, mut wait) = (None, RETRY_PAUSE);
+        let mut last = None;
+        let mut wait = RETRY_PAUSE;
         while !self.end.is_cancelled() {
             let passed = async {
                 let (head, body) = self.get(last.take()).await?;

@@ -43,12 +43,14 @@ pub fn run(asked: &HookArgs) -> Exit {
         has_run: AtomicBool::new(false),
         first: Mutex::new(()),
     });
-    let (on_panic, on_timeout) = (Arc::clone(&ending), Arc::clone(&ending));
+    let on_panic = Arc::clone(&ending);
+    let on_timeout = Arc::clone(&ending);
     panic::set_hook(Box::new(move |_| {
         let cause = "an internal error occurred; please report this bug".to_owned();
         exit(on_panic.give_up(&RelayFailure::Invalid(cause)))
     }));
-    let (seconds, gateway) = (asked.timeout, asked.gateway.clone());
+    let seconds = asked.timeout;
+    let gateway = asked.gateway.clone();
     // A thread also limits the steps that cannot be cancelled: reading stdin, files and DNS.
     thread::spawn(move || {
         thread::sleep(Duration::from_secs(seconds));

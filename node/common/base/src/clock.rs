@@ -148,7 +148,8 @@ impl Timestamper {
     /// the new time, and calls wait for [`Timestamper::settled`].
     pub fn follow(&self) -> bool {
         let mut state = self.stamped();
-        let (wall, moment) = (self.clock.wall(), self.clock.moment());
+        let wall = self.clock.wall();
+        let moment = self.clock.moment();
         let off = wall.0.abs_diff(state.last.0.0);
         let Some(jump) = &mut state.jump else {
             return false;
@@ -172,7 +173,8 @@ impl Timestamper {
     /// Locks the state, and updates it with a stamp for the current time.
     fn stamped(&self) -> MutexGuard<'_, TimestamperState> {
         let mut state = self.state.lock();
-        let (wall, moment) = (self.clock.wall(), self.clock.moment());
+        let wall = self.clock.wall();
+        let moment = self.clock.moment();
         let after = |(time, at): (Micros, Moment)| time.0.saturating_add(moment.micros_since(at));
         let expected = after(state.last);
         let stamp = if wall.0.abs_diff(expected) <= JUMP_US {

@@ -91,7 +91,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_that_waits_ends_at_its_limit() {
-        let (began, limit) = (Instant::now(), Duration::from_secs(30));
+        let began = Instant::now();
+        let limit = Duration::from_secs(30);
         assert_eq!(timeout(limit, pending::<()>()).await, Err(TimedOut));
         assert_eq!(began.elapsed(), limit);
     }

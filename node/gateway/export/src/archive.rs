@@ -57,7 +57,8 @@ pub fn archive(
     let segments = dir::segments(data).map_err(failed(data))?;
     for &[first, next] in segments.array_windows().filter(|[first, _]| *first < before) {
         let name = segment_name(first);
-        let (source, copy) = (dir::log_dir(data).join(SEGMENTS).join(&name), folder.join(name));
+        let source = dir::log_dir(data).join(SEGMENTS).join(&name);
+        let copy = folder.join(name);
         if !goes_on() {
             return Err(failed(&copy)(io::ErrorKind::Interrupted.into()));
         }
@@ -104,9 +105,11 @@ fn copy_whole(source: &Path, copy: &Path) -> io::Result<()> {
 
 fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     let open = |path| File::open(path).map(|file| BufReader::with_capacity(1 << 20, file));
-    let (mut one, mut other) = (open(one)?, open(other)?);
+    let mut one = open(one)?;
+    let mut other = open(other)?;
     loop {
-        let (ours, theirs) = (one.fill_buf()?, other.fill_buf()?);
+        let ours = one.fill_buf()?;
+        let theirs = other.fill_buf()?;
         let length = ours.len().min(theirs.len());
         if length == 0 || ours.get(..length) != theirs.get(..length) {
             return Ok(ours.is_empty() && theirs.is_empty());

@@ -112,7 +112,8 @@ impl BucketStore {
     }
 
     fn list(&self, prefix: &str) -> Result<BucketListing, ArchiveError> {
-        let (mut all, mut markers) = (BucketListing::default(), Vec::new());
+        let mut all = BucketListing::default();
+        let mut markers = Vec::new();
         loop {
             let mut query = vec![
                 ("versions", String::new()),

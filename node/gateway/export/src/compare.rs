@@ -92,7 +92,9 @@ impl CopyComparison {
     /// Reads the records of the audit log with the ID `log`. `wanted` optionally gives the first
     /// and last index.
     pub fn new(dir: &Path, log: String, wanted: (Option<u64>, Option<u64>)) -> io::Result<Self> {
-        let (hasher, mut hashes, mut first) = (RandomState::new(), Vec::new(), None);
+        let hasher = RandomState::new();
+        let mut hashes = Vec::new();
+        let mut first = None;
         for read in Records::open(dir, wanted.0.unwrap_or(0))? {
             let (index, record) = read.map_err(io::Error::other)?;
             if wanted.1.is_some_and(|last| last < index) {
@@ -121,8 +123,10 @@ impl CopyComparison {
 
     /// Reads one file of the copy. Returns false if it has text, but no event was found in it.
     pub fn read(&mut self, mut copy: impl BufRead) -> io::Result<bool> {
-        let (mut bytes, mut extractor) = (Vec::new(), EventExtractor::default());
-        let (mut is_blank, mut has_events) = (true, false);
+        let mut bytes = Vec::new();
+        let mut extractor = EventExtractor::default();
+        let mut is_blank = true;
+        let mut has_events = false;
         let mut limited = copy.by_ref().take(TEXT_BYTES_MAX);
         while limited.read_until(b'\n', &mut bytes)? > 0 {
             let is_document = is_blank && begins_document(trimmed(&bytes));
@@ -190,7 +194,8 @@ impl CopyComparison {
     /// first or last record.
     #[must_use]
     pub fn finish(self) -> CopyReport {
-        let (mut report, statuses) = (self.report, &self.statuses);
+        let mut report = self.report;
+        let statuses = &self.statuses;
         let is_there = |status: &CopyStatus| *status != CopyStatus::Missing;
         let start = statuses.iter().position(is_there).unwrap_or(statuses.len());
         let end = statuses.iter().rposition(is_there).map_or(0, |last| last + 1);

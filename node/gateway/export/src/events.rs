@@ -117,7 +117,8 @@ impl ExportReader {
             Some(records) => records,
             None => Records::open(&self.dir, self.next).map_err(|error| unreadable(&error))?,
         };
-        let (first, mut body) = (self.next, Vec::new());
+        let first = self.next;
+        let mut body = Vec::new();
         while self.next < end.min(first + BATCH_RECORDS_MAX)
             && body.len() < bytes
             && let Some(read) = records.next()
@@ -177,7 +178,8 @@ impl ExportReader {
         intent: Option<(u64, &[u8])>,
         body: &mut Vec<u8>,
     ) -> Option<()> {
-        let (encoding, out) = (&self.encoding, &mut self.event);
+        let encoding = &self.encoding;
+        let out = &mut self.event;
         out.clear();
         let flat = || FlatEvent::of(&self.quoted_log, (index, record), intent);
         let event = match encoding.format {

@@ -85,7 +85,8 @@ impl Scrape {
     /// The text of the scrape.
     #[must_use]
     pub fn into_text(self) -> String {
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         registry.register_collector(Box::new(self));
         encode(&mut text, &registry).map_or_else(|_| String::new(), |()| text)
     }

@@ -55,7 +55,8 @@ impl EventSink {
         (name, settings): (&str, &DestinationSettings),
         folder: Option<&Path>,
     ) -> Result<Self, DeliveryError> {
-        let (url, ca) = (settings.url.as_deref().unwrap_or(""), settings.ca.as_deref());
+        let url = settings.url.as_deref().unwrap_or("");
+        let ca = settings.ca.as_deref();
         let protocol = match settings.kind {
             DestinationKind::File => {
                 let unset = "this node has no folder for exports; set `dir` under `[export]`";

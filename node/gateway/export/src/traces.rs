@@ -124,7 +124,8 @@ fn parse_traceparent(text: &str) -> Option<(TraceContext, u8)> {
         (length == N).then_some(bytes)
     }
     let mut parts = text.split('-').skip(1);
-    let (trace, parent) = (bytes(parts.next())?, Some(bytes(parts.next())?));
+    let trace = bytes(parts.next())?;
+    let parent = Some(bytes(parts.next())?);
     let [flags] = bytes(parts.next())?;
     Some((TraceContext { trace, parent }, flags))
 }

@@ -87,7 +87,8 @@ impl WitnessExchange {
         status: StatusCode,
         body: &[u8],
     ) -> Result<Option<String>, CosignatureError> {
-        let (text, known) = (String::from_utf8_lossy(body), self.known);
+        let text = String::from_utf8_lossy(body);
+        let known = self.known;
         match (status, text.trim_end().parse()) {
             (StatusCode::OK, _) if text.starts_with("\u{2014} ") => {
                 Ok(Some(std::mem::take(&mut self.note) + &text))

@@ -54,7 +54,8 @@ pub(crate) async fn rewrite(
             (RequesterInfo::UNREAD, Err(Refusal::Malformed(MalformedKind::Batch.at(0))))
         }
         Received::Call(call) => {
-            let (asker, rewritten) = (call.asker(), route(&mut client, &call, answer).await);
+            let asker = call.asker();
+            let rewritten = route(&mut client, &call, answer).await;
             // Recycle this message's buffer for the next one.
             drop(call.into_body(&client.gateway.readers));
             (asker, rewritten)
@@ -133,7 +134,8 @@ async fn evaluated(
     message: &Message,
     answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
-    let (parts, text) = (client.check_active()?, message.json().text());
+    let parts = client.check_active()?;
+    let text = message.json().text();
     let mut allowing = client.allowing(&parts, method).await;
     // The policy of its server may allow a page without allowing other resources.
     if client.reads_qualified && allowing.is_empty() {
@@ -177,7 +179,8 @@ async fn evaluated(
 }
 
 fn no_server(client: &AggregateClient) -> Reply {
-    let (id, text) = (client.asker.id.as_ref(), "this grant has no server");
+    let id = client.asker.id.as_ref();
+    let text = "this grant has no server";
     reply::error(200, id, METHOD_NOT_FOUND, text, None).into()
 }
 

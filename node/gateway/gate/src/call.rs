@@ -382,7 +382,8 @@ impl Call {
 /// Identifies a call whose server asks for input and names no state: the client then sends the same
 /// call again, with the input.
 pub(crate) fn again(message: &Message) -> Handle {
-    let (method, tool) = (message.method().unwrap_or_default(), message.tool_call());
+    let method = message.method().unwrap_or_default();
+    let tool = message.tool_call();
     let name = tool.as_ref().map_or("", |tool| &*tool.name);
     let arguments = tool.as_ref().and_then(|tool| tool.arguments);
     let arguments = arguments.map_or("", |arguments| arguments.raw());

@@ -113,8 +113,8 @@ impl CheckClient {
         call: Option<CallId>,
         body: String,
     ) -> CheckResponse {
-        let (endpoint, began) =
-            (self.replica.read(|state| self.endpoint(state, name)), self.clock.moment());
+        let endpoint = self.replica.read(|state| self.endpoint(state, name));
+        let began = self.clock.moment();
         let response = self.ask_at(endpoint.as_deref(), name, call, body).await;
         if let Some(CheckEndpoint { usage, .. }) = endpoint.as_deref() {
             let took = Duration::from_micros(self.clock.moment().micros_since(began));
@@ -164,7 +164,8 @@ impl CheckClient {
         let CheckEndpoint { settings, target, usage, .. } = endpoint;
         let target = target.as_ref().map_err(ToString::to_string)?;
         if body.len() > settings.max_bytes as usize {
-            let (size, limit) = (body.len(), settings.max_bytes);
+            let size = body.len();
+            let limit = settings.max_bytes;
             return Err(format!("the request has {size} bytes, and its limit is {limit}"));
         }
         let credential = self.credential(settings)?;

@@ -91,7 +91,8 @@ pub(crate) async fn take_response(gateway: &Gateway, grant: &Grant, call: &Call)
     else {
         return;
     };
-    let (dialog, result) = (id.token().trim_matches('"'), message.json().root().get("result"));
+    let dialog = id.token().trim_matches('"');
+    let result = message.json().root().get("result");
     if request_of(dialog).is_some() && !record_choice(gateway, grant, dialog, result).await {
         end_waiting(gateway, grant, call, dialog.to_owned()).await;
     }

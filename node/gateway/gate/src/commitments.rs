@@ -211,7 +211,8 @@ impl Committers {
     }
 
     fn plan(&self, state: &State, grant: GrantId, wanted: &WantedEvidence) -> CapturePlan {
-        let (setting, mut rule) = (state.capture(), wanted.rule);
+        let setting = state.capture();
+        let mut rule = wanted.rule;
         let allowed = match setting.level {
             CaptureLevel::None => TeamCapture::Any,
             CaptureLevel::Arguments | CaptureLevel::All => state.allowed_capture_under(&grant),

@@ -108,7 +108,8 @@ fn new_key(state: &State, grant: GrantId, day: u32, bytes: [u8; 32]) -> Option<C
             replaces: false,
         }),
         Some(_) | None => {
-            let (key, has_room) = (DayKey(bytes), !state.is_full(Bound::DayKeys));
+            let key = DayKey(bytes);
+            let has_room = !state.is_full(Bound::DayKeys);
             has_room.then_some(Command::DayKeyPut { grant, day, key })
         }
     }
@@ -123,7 +124,8 @@ mod tests {
     #[test]
     fn a_sealed_key_opens_only_with_its_secret_grant_and_day() {
         let secret = |byte| PayloadSecret { generation: 7, key: [byte; 32].into() };
-        let (grant, key) = (GrantId(*b"grant0000001"), DayKey([2; 32]));
+        let grant = GrantId(*b"grant0000001");
+        let key = DayKey([2; 32]);
         let sealed = seal(&secret(1), grant, 20_000, &key);
         // Computed from FORMAT.md with Python's `blake3`.
         let expected = "3fc4b1374b9ed235a5f59410869ef9d8c4772704e58634a7d7dc2b43f990953d";

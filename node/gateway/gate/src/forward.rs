@@ -81,7 +81,8 @@ fn count_outcome(
     outcome: &CallOutcome,
     (answer, after_us): (&mut ResponseSender, u64),
 ) {
-    let (status, duration_us) = (outcome.status, outcome.duration_us);
+    let status = outcome.status;
+    let duration_us = outcome.duration_us;
     gateway.metrics.ended(grant.server, status, outcome.cause, duration_us);
     answer.upstream = Some(TracedUpstream { after_us, duration_us, status: status.name() });
 }
@@ -223,7 +224,8 @@ pub(crate) async fn pass(
     }
     let exchange = Exchange::new(gateway, grant, &call).await;
     let hello = call.message().filter(|_| call.method() == "initialize").map(ClientHello::of);
-    let (opens_session, hello) = (hello.is_some(), hello.as_deref());
+    let opens_session = hello.is_some();
+    let hello = hello.as_deref();
     match exchange.send(call, send_by, answer).await {
         Err(classified) => Err(unrecorded(classified.refusal())),
         Ok(ReceivedResponse::Whole { head, body }) => {
@@ -278,7 +280,8 @@ async fn tell(
     answer: &ResponseSender,
 ) -> Result<Reply, Refusal> {
     let cancelled = call.message().and_then(Message::cancelled);
-    let (is_message, begins) = (call.message().is_some(), call.method() == BEGINS);
+    let is_message = call.message().is_some();
+    let begins = call.method() == BEGINS;
     let exchange = Exchange::new(gateway, grant, &call).await;
     let told = exchange.send(call, send_by, answer).await;
     if let Some(id) = cancelled {
@@ -333,7 +336,8 @@ fn seal(
     answer: &[u8],
     hello: Option<&ClientHello>,
 ) -> Result<Reply, Refusal> {
-    let (gateway, grant) = (exchange.gateway, exchange.grant);
+    let gateway = exchange.gateway;
+    let grant = exchange.grant;
     let protocol = exchange::negotiated(answer);
     gateway.sessions.handshakes.note(grant.holder(), answer);
     let hello = gateway.sealable(hello).filter(|_| protocol.is_some());

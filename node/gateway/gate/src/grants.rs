@@ -231,7 +231,8 @@ pub(crate) fn process_user(state: &State, server: &Server, grant: &GrantId) -> O
 /// The grant for the gateway's own requests to a server. It has no policy, so it cannot admit a
 /// call.
 pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
-    let (server, is_connected) = (state.server(&id)?, state.connector(&id).is_some());
+    let server = state.server(&id)?;
+    let is_connected = state.connector(&id).is_some();
     if server.upstream.is_hooks() {
         return None;
     }
@@ -333,7 +334,9 @@ fn signed_in(
     token: &Token,
     sender: &RequestSender,
 ) -> Result<(GrantId, PresentedToken), Unauthenticated> {
-    let (id, hash, wall) = (SignInId(token.id()), token.hash(), replica.now());
+    let id = SignInId(token.id());
+    let hash = token.hash();
+    let wall = replica.now();
     replica.read(|state| {
         let sign_in = state.sign_in(&id).ok_or(Unauthenticated::Unknown)?;
         let pair = sign_in.tokens.iter().rfind(|pair| is_same(&pair.access, &hash).into());

@@ -176,7 +176,9 @@ impl Inspector {
             return Some(examined);
         }
         let turn = Box::pin(self.costly.turn_for_result(self.user, message.len())).await;
-        let (policy, tool, message) = (self.policy.clone(), self.tool.clone(), message.clone());
+        let policy = self.policy.clone();
+        let tool = self.tool.clone();
+        let message = message.clone();
         let examine = move || {
             let _turn = turn;
             Some(select(policy.inspection(tool.as_deref()))?.examine(&message))

@@ -197,7 +197,8 @@ async fn record(
     page: impl FnOnce() -> Vec<ListedTool> + Send + 'static,
     extent: PageExtent,
 ) -> Result<(Vec<ListedTool>, bool), Refusal> {
-    let (turn, replica) = (gateway.places.lists.acquire().await, gateway.replica.clone());
+    let turn = gateway.places.lists.acquire().await;
+    let replica = gateway.replica.clone();
     let examined = tokio::task::spawn_blocking(move || {
         let mut page = page();
         for tool in &mut page {

@@ -65,7 +65,9 @@ impl ListedTool {
             return;
         }
         let own = &self.definition;
-        let (meaning, of_shape, mut same_shape) = (own.meaning(), own.meaning_of_shape(), None);
+        let meaning = own.meaning();
+        let of_shape = own.meaning_of_shape();
+        let mut same_shape = None;
         for Definition { text, hash, shape, .. } in stored {
             let other = text.and_then(Self::read);
             let Some(other) = other.filter(|one| one.definition.meaning_of_shape() == of_shape)

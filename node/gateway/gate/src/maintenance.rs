@@ -101,7 +101,8 @@ async fn remove_stdio_folders(gateway: Arc<Gateway>) {
     while !gateway.health.stops_within(stdio::IDLE_CHECK_EVERY).await {
         // A node that is behind may not know a server or user yet.
         let is_current = gateway.health.unready().iter().all(|it| it.ends_with("disk_full"));
-        let (own, before) = (Arc::clone(&gateway), std::mem::take(&mut unneeded));
+        let own = Arc::clone(&gateway);
+        let before = std::mem::take(&mut unneeded);
         let sweep = move || {
             let folders = own.servers.stdio_folders();
             let mut found = BTreeSet::from_iter(folders.list());

@@ -76,7 +76,8 @@ impl Outages {
         last: ServerOutage,
         now: Moment,
     ) {
-        let (mut observed, revision) = (self.observed.lock(), grant.server_revision);
+        let mut observed = self.observed.lock();
+        let revision = grant.server_revision;
         let before = observed.get(&grant.server).filter(|it| {
             it.revision == revision && it.last.is_unreachable() == last.is_unreachable()
         });
@@ -111,7 +112,8 @@ impl Outages {
 
     /// The present outages, by server name.
     pub(crate) fn all(&self, state: &State, now: Moment) -> BTreeMap<String, ServerOutage> {
-        let (checked, observed) = (self.checked.lock(), self.observed.lock());
+        let checked = self.checked.lock();
+        let observed = self.observed.lock();
         let all = state.servers().filter_map(|server| {
             let failures = observed.get(&server.id);
             let failures =

@@ -184,8 +184,8 @@ async fn find(gateway: &Gateway, sought: RoutingTarget) -> Option<u32> {
 /// The other node that holds a session. If none does, all nodes choose the same one to take it
 /// over: the node where it began, or else the one with the lowest ID.
 async fn holder(gateway: &Gateway, first: u32, session: &RequestKey) -> Option<u32> {
-    let (mut answers, own) =
-        (ask_all(gateway, OwnerQuestion::Holds, session)?, gateway.sessions.node);
+    let mut answers = ask_all(gateway, OwnerQuestion::Holds, session)?;
+    let own = gateway.sessions.node;
     let mut willing = vec![own];
     while let Some((node, answer)) = answers.next().await {
         let node = u32::try_from(node).ok();

@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn exactly_one_key_signs_and_it_is_published_before_and_after() {
-        let (first, second) = (Micros(10), Micros(20));
+        let first = Micros(10);
+        let second = Micros(20);
         for (now, wanted) in [
             (9, [Active, Pending]),
             (19, [Active, Pending]),

@@ -129,7 +129,8 @@ impl Tls {
                 return Err(TlsError::Order(certificate.to_owned()));
             }
             Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-                let (certificate, key) = (certificate.to_owned(), key.to_owned());
+                let certificate = certificate.to_owned();
+                let key = key.to_owned();
                 return Err(TlsError::Mismatch { certificate, key });
             }
             Err(_) => return Err(unreadable()),
@@ -199,7 +200,8 @@ impl Tls {
 
     /// Fails if all clients would reject the certificate: for its dates, or for having no name.
     pub fn check_acceptable(&self, now: Micros) -> Result<(), TlsError> {
-        let ([path, _], now) = ((*self.files).clone(), now.0 / 1_000_000);
+        let [path, _] = (*self.files).clone();
+        let now = now.0 / 1_000_000;
         if now > self.not_after {
             let date = utc(self.not_after);
             Err(TlsError::Expired { path, date })

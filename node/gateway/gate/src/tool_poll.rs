@@ -140,9 +140,11 @@ pub(crate) async fn fetch(
     gateway: &Arc<Gateway>,
     terms: ToolPollOptions,
 ) -> Result<PolledToolList, ToolPollFailure> {
-    let (server, revision) = (terms.grant.server, terms.grant.server_revision);
-    let (caller, is_own, has_apps) =
-        (terms.caller, terms.grant.is_own(), terms.capabilities.has_apps());
+    let server = terms.grant.server;
+    let revision = terms.grant.server_revision;
+    let caller = terms.caller;
+    let is_own = terms.grant.is_own();
+    let has_apps = terms.capabilities.has_apps();
     let mut surveyor = ToolPoller::new(gateway, terms);
     let warn = |why: String, has_list: bool| {
         if is_own {
@@ -367,8 +369,10 @@ impl<'g> ToolPoller<'g> {
 
     async fn list(&mut self) -> Result<(Vec<String>, PageExtent), Refusal> {
         let mut params = self.begin().await?;
-        let (mut definitions, mut bytes) = (Vec::new(), 0);
-        let (mut cursors, mut seen) = (FollowedCursors::default(), HashSet::new());
+        let mut definitions = Vec::new();
+        let mut bytes = 0;
+        let mut cursors = FollowedCursors::default();
+        let mut seen = HashSet::new();
         for _ in 0..PAGES_MAX {
             let (id, reply) = self.ask(TOOLS_LIST, params.clone().into()).await?;
             let read = self.gateway.readers.with_parser(|parser| {

@@ -104,7 +104,8 @@ async fn rotate_token(
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
     submit::check_version(&context, CUSTODY)?;
-    let (node, dir) = (&context.identity.config.node, &context.identity.dir);
+    let node = &context.identity.config.node;
+    let dir = &context.identity.dir;
     let what = format!("replace the admin token of node {}", node.id);
     submit::action(&context, &admin, what).await?;
     let tokens = Arc::clone(&context.admins);

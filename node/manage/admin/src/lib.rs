@@ -173,7 +173,8 @@ impl AdminService {
 }
 
 async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
-    let (gateway, has_tls) = (Arc::clone(&context.gateway), context.identity.config.tls.admin);
+    let gateway = Arc::clone(&context.gateway);
+    let has_tls = context.identity.config.tls.admin;
     let router = routes::router(context);
     let free = Arc::new(Semaphore::new(CONNECTIONS));
     let stopping = &gateway.health.stopping;
@@ -186,7 +187,8 @@ async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
         let Ok(permit) = Arc::clone(&free).try_acquire_owned() else {
             continue;
         };
-        let (gateway_of_task, router) = (Arc::clone(&gateway), router.clone());
+        let gateway_of_task = Arc::clone(&gateway);
+        let router = router.clone();
         gateway.tasks.spawn(async move {
             let tls = gateway_of_task.door.tls().filter(|_| has_tls);
             meet(&gateway_of_task, tls.as_ref(), router, stream, peer.ip()).await;

@@ -79,7 +79,8 @@ fn access(
     let settings = &config.archive;
     let secrets = Secrets::new(clock, data.unwrap_or_else(|| Path::new("/dev/null")));
     let reader = |setting: &'static str, reference: Option<&str>| -> Option<SecretReader> {
-        let (reference, secrets) = (Reference::parse(reference?).ok()?, secrets.clone());
+        let reference = Reference::parse(reference?).ok()?;
+        let secrets = secrets.clone();
         Some(Arc::new(move || match secrets.value(&reference) {
             Ok(value) => Ok(Zeroizing::new(value.as_bytes().to_vec())),
             Err(error) => Err(format!("`{setting}`: {}", with_causes(&error))),
@@ -137,7 +138,8 @@ impl ArchiveHandle {
 
     /// A reader of the records that this node evicts to the archive.
     pub fn evicted_log(&self) -> Arc<EvictedLog> {
-        let (handle, pages) = (self.clone(), self.identity.dir.archive_catalog());
+        let handle = self.clone();
+        let pages = self.identity.dir.archive_catalog();
         Arc::new(EvictedLog::new(move || handle.open(), pages))
     }
 

@@ -164,7 +164,8 @@ impl Counts {
     }
 
     fn follow_streak(&mut self, call: &CountedCall, cause: Option<&str>) {
-        let (server, status) = (&*call.key.server, &*call.key.outcome);
+        let server = &*call.key.server;
+        let status = &*call.key.outcome;
         if is_server_failure(status, cause.and_then(OutcomeCause::parse)) {
             let streak = self.failing.entry(server.to_owned()).or_default();
             streak.calls += 1;
@@ -272,7 +273,8 @@ impl AuditLogCounter<'_> {
     }
 
     fn read_on(&mut self) -> Result<(), Box<dyn Error>> {
-        let (next, log) = (self.counts.lock().next, self.audit_log.identity.dir.log());
+        let next = self.counts.lock().next;
+        let log = self.audit_log.identity.dir.log();
         let reach = *self.audit_log.cluster.reach().borrow();
         // Older segments are still being fetched from peers, or there are no new records.
         if (!reach.whole && next < reach.from) || next >= self.size() {
@@ -353,7 +355,8 @@ mod tests {
 
     #[test]
     fn hook_calls_count_once_and_only_the_newest_wait_for_a_result() {
-        let (mut counts, calls) = (Counts::default(), UNREPORTED_MAX + 5);
+        let mut counts = Counts::default();
+        let calls = UNREPORTED_MAX + 5;
         for call in 0..calls {
             add(&mut counts, call, None);
             add(&mut counts, call, Some(("detached", NOT_REPORTED_CAUSE)));

@@ -353,7 +353,8 @@ impl AdminHashes {
     /// Whether `token` is a known admin token. Takes the same time for an unknown ID and a wrong
     /// secret.
     pub fn knows(&self, token: &Token) -> bool {
-        let (id, hash) = (token.id(), token.hash());
+        let id = token.id();
+        let hash = token.hash();
         let mut known = Choice::from(0);
         for (known_id, known_hash) in &self.0 {
             known |= known_id.ct_eq(&id) & known_hash.0.ct_eq(&hash.0);

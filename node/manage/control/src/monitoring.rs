@@ -27,7 +27,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Starts and stops the tasks as destinations and leadership change, until the node stops.
 pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
-    let (audit_log, deliveries) = (&senders.audit_log, &senders.audit_log.identity.deliveries);
+    let audit_log = &senders.audit_log;
+    let deliveries = &senders.audit_log.identity.deliveries;
     let mut running: BTreeMap<String, (u64, AbortOnDropHandle<()>)> = BTreeMap::new();
     let scan = SharedScan::default();
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
@@ -48,7 +49,8 @@ pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
             ours.filter(|one| !running.contains_key(&one.name)).cloned().collect()
         });
         for destination in new {
-            let (name, revision) = (destination.name.clone(), destination.revision);
+            let name = destination.name.clone();
+            let revision = destination.revision;
             deliveries.start(&name);
             let task = tasks.spawn(serve(Arc::clone(&senders), destination, scan.clone()));
             running.insert(name, (revision, AbortOnDropHandle::new(task)));

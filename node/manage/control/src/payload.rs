@@ -178,7 +178,8 @@ impl Decryptor {
         }
         let read = vault.replica().stored().day_key(grant, day);
         let read = read.inspect_err(|error| tracing::warn!(%error, "cannot read a day key"));
-        let (sealed, mut cache) = (read.ok()?, cache.lock());
+        let sealed = read.ok()?;
+        let mut cache = cache.lock();
         if cache.len() >= CACHED_KEYS {
             cache.clear();
         }

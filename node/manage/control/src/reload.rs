@@ -194,7 +194,8 @@ impl Reloader {
         if self.gateway.door.tls().is_none() {
             return;
         }
-        let (mut seen, mut last_error) = (None, String::new());
+        let mut seen = None;
+        let mut last_error = String::new();
         while !self.gateway.health.stops_within(CERTIFICATE_CHECK_EVERY).await {
             let this = Arc::clone(&self);
             let renewed = tokio::task::spawn_blocking(move || {

@@ -62,13 +62,12 @@ impl ReplayJob {
         draft: &Policy,
         since: Micros,
     ) -> io::Result<ReplayReport> {
-        let (replica, identity) = (&self.audit_log.gateway.replica, &self.audit_log.identity);
+        let replica = &self.audit_log.gateway.replica;
+        let identity = &self.audit_log.identity;
         let mut replayer =
             Replayer::new(subject, draft, self.audit_log.gateway.value_keys().clone());
-        let (size, end) = (
-            replica.read(|state| state.head().map_or(0, Head::size)),
-            identity.clock.moment().after(REPLAY_DONE_WITHIN),
-        );
+        let size = replica.read(|state| state.head().map_or(0, Head::size));
+        let end = identity.clock.moment().after(REPLAY_DONE_WITHIN);
         let mut report = ReplayReport {
             since: since.0,
             until: since.0,
@@ -156,7 +155,8 @@ impl ReplayJob {
         calls: impl Iterator<Item = (u64, u32)>,
         silent: &mut Vec<u32>,
     ) -> HashMap<u64, Vec<u8>> {
-        let (mut by_node, mut sealed) = (BTreeMap::<u32, Vec<u64>>::new(), HashMap::new());
+        let mut by_node = BTreeMap::<u32, Vec<u64>>::new();
+        let mut sealed = HashMap::new();
         calls.for_each(|(index, node)| by_node.entry(node).or_default().push(index));
         for (node, mut wanted) in by_node {
             while !wanted.is_empty() && !silent.contains(&node) {
@@ -187,10 +187,8 @@ impl ReplayJob {
 
     /// Decrypts stored arguments. They are used only if they match the commitment in the audit log.
     fn open(&self, call: &RecordedCall, sealed: &[u8]) -> Option<String> {
-        let (grant, id) = (
-            GrantId(call.grant.as_bytes().try_into().ok()?),
-            CallId(Uuid::try_parse(&call.call).ok()?.into_bytes()),
-        );
+        let grant = GrantId(call.grant.as_bytes().try_into().ok()?);
+        let id = CallId(Uuid::try_parse(&call.call).ok()?.into_bytes());
         let key = self.decryptor.day_key(grant, day_of(&id)).ok()?;
         let arguments = arguments::unseal(&key, id, sealed)?;
         let commitment =

@@ -86,7 +86,9 @@ async fn answer(
     input: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, SealPluginError> {
     let child = &mut group.0;
-    let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+    let stdin = child.stdin.take();
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let write = async {
         if let Some(mut stdin) = stdin {
             // A plugin may respond without reading all of its input.

@@ -21,7 +21,8 @@ pub struct NamedSecretFiles {
 impl SecretFiles for NamedSecretFiles {
     fn of_node(&self) -> Vec<PathBuf> {
         let config = self.identity.active.lock().config.clone();
-        let (bootstrap, headers) = (config.bootstrap, config.monitoring.traces_headers);
+        let bootstrap = config.bootstrap;
+        let headers = config.monitoring.traces_headers;
         let files = [config.tls.key, bootstrap.secret_file, bootstrap.join_token_file];
         let mut paths = Vec::from_iter(files.into_iter().flatten().map(PathBuf::from));
         let rules = self.replica.read(|state| state.sign_in_rules().map(|it| it.text.clone()));

@@ -116,7 +116,8 @@ impl SoftwareWatcher {
     }
 
     async fn commit(&self, report: SoftwareReport) {
-        let (replica, node) = (&self.gateway.replica, self.gateway.sessions.node);
+        let replica = &self.gateway.replica;
+        let node = self.gateway.sessions.node;
         let now = replica.now();
         if !replica.read(|state| state.is_software_news(&report, node, now)) {
             return;

@@ -149,7 +149,8 @@ impl ServingNode {
         // nothing.
         let data = bind(&config.listen.data.to_string()).await?;
         let admin = bind(&config.listen.admin.to_string()).await?;
-        let (data_at, admin_at) = (address(&data)?, address(&admin)?);
+        let data_at = address(&data)?;
+        let admin_at = address(&admin)?;
         let (sso_listener, sso) = sso::listen(&config).await?;
         let sso_at = sso_listener.as_ref().map(address).transpose()?;
         check_plain(&config, data_at, admin_at)?;
@@ -182,7 +183,8 @@ impl ServingNode {
         gateway.health.set_starting(true);
         let reloader = Reloader::new(identity, gateway, certificates, data_at);
         let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
-        let (node, background) = (Arc::new(node), TaskTracker::new());
+        let node = Arc::new(node);
+        let background = TaskTracker::new();
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
         // The admin listener serves `/readyz` from here on, before the seal plugin is asked.
         node.gateway.health.set_sealed(node.identity.config.seal.plugin.is_some());
@@ -254,7 +256,8 @@ impl Node {
         signed: u64,
         (arguments, (client, secrets)): (Arc<LegacyArgumentStore>, ReceiverParts),
     ) -> Self {
-        let (gateway, identity) = (Arc::clone(&reloader.gateway), Arc::clone(&reloader.identity));
+        let gateway = Arc::clone(&reloader.gateway);
+        let identity = Arc::clone(&reloader.identity);
         let probe = Arc::new(NodeStatusProbe {
             cluster: Arc::clone(&cluster),
             gateway: Arc::clone(&gateway),
@@ -279,7 +282,8 @@ impl Node {
         asks.bind(arguments::ASK, Arc::clone(&arguments).hook());
         asks.bind(server_processes::ASK, server_processes::hook(Arc::clone(&gateway)));
         asks.bind_connect(listen::peers(Arc::clone(&gateway)));
-        let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
+        let replica = cluster.replica().clone();
+        let members = cluster.members().clone();
         let log_keys = log_key::hook(Arc::clone(&identity), members.clone());
         asks.bind(log_key::ASK, log_keys);
         let entrance = JoinService::new(replica, members, Arc::clone(&identity));

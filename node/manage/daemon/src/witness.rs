@@ -51,7 +51,8 @@ pub async fn serve(listener: TcpListener, witness: Witness) {
         .route("/{origin}/checkpoint", get(newest))
         .layer(DefaultBodyLimit::max(PROOF_BYTES_MAX))
         .with_state(Arc::new(witness));
-    let (free, tasks) = (Arc::new(Semaphore::new(CONNECTIONS)), TaskTracker::new());
+    let free = Arc::new(Semaphore::new(CONNECTIONS));
+    let tasks = TaskTracker::new();
     // The semaphore is never closed, so this loop does not end.
     while let Ok(place) = Arc::clone(&free).acquire_owned().await {
         let (stream, _) = next_connection(&listener).await;

@@ -158,7 +158,9 @@ impl AuthorizationServer {
                 ));
             }
         };
-        let (method, path, headers) = (head.method.as_str(), head.uri.path(), &head.headers);
+        let method = head.method.as_str();
+        let path = head.uri.path();
+        let headers = &head.headers;
         if (method, path) == ("POST", "/token") {
             return Box::pin(self.token(&form(&body)?, headers)).await;
         }
@@ -279,7 +281,8 @@ impl AuthorizationServer {
 
     /// Whether a new sign-in can be bound to a key.
     fn offers_dpop(&self) -> bool {
-        let (sso, version) = (&self.broker.sso, self.broker.store.replica.read(State::version));
+        let sso = &self.broker.sso;
+        let version = self.broker.store.replica.read(State::version);
         (sso.dpop || sso.require_dpop) && version >= SENDERS
     }
 

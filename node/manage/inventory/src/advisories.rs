@@ -181,7 +181,8 @@ impl AdvisoryScan<'_> {
         let mut missing = BTreeSet::new();
         for (at, it) in self.releases.iter().enumerate() {
             let matches = matches.remove(&at).unwrap_or_default();
-            let (server, ecosystem) = (it.server.to_owned(), it.release.ecosystem);
+            let server = it.server.to_owned();
+            let ecosystem = it.release.ecosystem;
             report.matches.extend(merge_aliases(ecosystem, matches));
             let reason = if !self.covered.contains(&ecosystem) {
                 missing.insert(ecosystem.name());
@@ -242,7 +243,8 @@ impl ServerRelease<'_> {
                 Err(why) => problem = Some(text(&why)),
             }
         }
-        let (why, server) = (problem?, self.server);
+        let why = problem?;
+        let server = self.server;
         Some(Err(AdvisoryProblem {
             file: Some(file.to_owned()),
             message: format!(

@@ -136,7 +136,8 @@ impl ScriptRuntime {
     /// The code that a command line starts, behind any launchers.
     fn in_command(self, process: &ServerProcess<'_>, command: &[String]) -> Option<ServerCode> {
         for (at, word) in command.iter().enumerate().take(WORDS_MAX) {
-            let (name, arguments) = (file_name(word), command.get(at + 1..)?);
+            let name = file_name(word);
+            let arguments = command.get(at + 1..)?;
             if Self::of(name) == Some(self) {
                 return match self {
                     Self::JavaScript => npm::from_arguments(process, arguments),

@@ -131,7 +131,8 @@ fn compare(kind: ScimType, found: &Value, operator: &str, wanted: &Value) -> Opt
         let key = |text: &str| {
             if kind == ScimType::Text { UserKey::of(text).into() } else { text.to_owned() }
         };
-        let (found, wanted): (String, String) = (key(found.as_str()?), key(wanted.as_str()?));
+        let found: String = key(found.as_str()?);
+        let wanted: String = key(wanted.as_str()?);
         match operator {
             "co" => return Some(found.contains(&wanted)),
             "sw" => return Some(found.starts_with(&wanted)),

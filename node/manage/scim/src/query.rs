@@ -130,7 +130,8 @@ impl ScimReader {
 
     /// One page of the matching resources, ordered by kind and then by their time of creation.
     pub(crate) fn list(&self, kinds: &[ScimResourceKind], query: &ScimQuery) -> ScimResult<Value> {
-        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut errors = Vec::new();
         for kind in kinds.iter().copied() {
             let filter = query.filter.as_deref();
             match filter.map(|it| ScimFilter::parse(kind, it)).transpose() {
@@ -146,7 +147,8 @@ impl ScimReader {
         if let Some(error) = errors.into_iter().next().filter(|_| fits_none) {
             return Err(error);
         }
-        let (mut page, mut members) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut members = 0;
         for (kind, id) in found.iter().skip(query.start - 1).take(query.count) {
             let resource = self.one(*kind, *id, query);
             let listed = resource.as_ref().and_then(|it| it.get("members"));
@@ -211,7 +213,8 @@ impl ScimReader {
             Some((state.scim_group(id)?.clone(), members))
         })?;
         let member = |user: &ScimId| {
-            let (id, location) = (user.to_string(), self.location(User, *user));
+            let id = user.to_string();
+            let location = self.location(User, *user);
             json!({ "value": id, "$ref": location, "type": "User" })
         };
         let mut resource = ScimObject::new();

@@ -333,7 +333,8 @@ impl<'a> ScimRequest<'a> {
         let body = match method {
             // The parser's own message could repeat a password.
             "POST" | "PUT" | "PATCH" => serde_json::from_slice(body).map_err(|error| {
-                let (line, column) = (error.line(), error.column());
+                let line = error.line();
+                let column = error.column();
                 ScimError::syntax(format!(
                     "the body is not a JSON object; see line {line}, column {column}"
                 ))

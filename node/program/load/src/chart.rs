@@ -92,7 +92,8 @@ pub fn svg(
     key(curves, &mut out);
     frame.draw(&mut out);
     for (event, row) in events.iter().zip((0..ROWS).cycle()) {
-        let (x, y) = (frame.x(event.at), HEAD + ROW * row as f64 + 4.0);
+        let x = frame.x(event.at);
+        let y = HEAD + ROW * row as f64 + 4.0;
         out += &format!(
             "<path class=\"e\" d=\"M{x:.1} {:.1}V{:.1}\"/>\
              <text x=\"{:.1}\" y=\"{y:.1}\">{}</text>\n",
@@ -115,7 +116,8 @@ pub(crate) fn bars(title: &str, bars: &[(String, Colour, f64)]) -> String {
     let longest = bars.iter().map(|(.., ms)| *ms).fold(1e-3, f64::max);
     let mut out = begin(title, 40.0 + STEP * bars.len() as f64);
     for (row, (label, colour, ms)) in bars.iter().enumerate() {
-        let (y, width) = (34.0 + STEP * row as f64, ms.max(0.0) / longest * (WIDTH - LABEL - 90.0));
+        let y = 34.0 + STEP * row as f64;
+        let width = ms.max(0.0) / longest * (WIDTH - LABEL - 90.0);
         out += &format!(
             "<text x=\"12\" y=\"{line}\">{}</text><rect x=\"{LABEL}\" y=\"{y}\" \
              width=\"{width:.1}\" height=\"18\" style=\"fill:var(--c{})\"/>\
@@ -186,7 +188,9 @@ impl PlotArea {
     /// Draws the grid lines and the axis labels.
     fn draw(&self, out: &mut String) {
         for ms in lines(self.low, self.high) {
-            let (y, end, right) = (self.y(ms), LEFT - 6.0, WIDTH - RIGHT);
+            let y = self.y(ms);
+            let end = LEFT - 6.0;
+            let right = WIDTH - RIGHT;
             *out += &format!(
                 "<path d=\"M{LEFT} {y:.1}H{right}\"/><text class=\"s\" x=\"{end}\" y=\"{:.1}\" \
                  text-anchor=\"end\">{}</text>\n",
@@ -211,7 +215,8 @@ impl PlotArea {
     }
 
     fn path(&self, curve: &Curve) -> String {
-        let (mut path, mut is_on) = (String::new(), false);
+        let mut path = String::new();
+        let mut is_on = false;
         for (at, ms) in &curve.points {
             if let Some(ms) = ms {
                 let to = if is_on { 'L' } else { 'M' };

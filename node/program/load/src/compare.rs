@@ -86,7 +86,8 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
         let all = run.slices.len();
         RunSamples::of(run.slices.get(..if is_paired { shorter } else { all }))
     };
-    let (one, other) = (parts(one), parts(other));
+    let one = parts(one);
+    let other = parts(other);
     let mut chance = SeededRandom(0x746f_6c6c_626f_6f6b);
     let mut drawn: Vec<Vec<f64>> = vec![Vec::with_capacity(DRAWS); FIGURES.len()];
     let are_enough = one.len().min(other.len()) >= PARTS.1;
@@ -98,7 +99,8 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
             drawn.extend(one.zip(other).map(|(one, other)| other - one));
         }
     }
-    let (all_one, all_other) = (vec![1.0; one.len()], vec![1.0; other.len()]);
+    let all_one = vec![1.0; one.len()];
+    let all_other = vec![1.0; other.len()];
     let both = one.figures(&all_one).into_iter().zip(other.figures(&all_other));
     let rows = FIGURES.into_iter().zip(both).zip(drawn);
     let figures = rows.map(|(((name, unit, quantile), (a, b)), drawn)| {
@@ -130,7 +132,8 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
 fn interval(mut drawn: Vec<f64>) -> Option<(f64, f64)> {
     drawn.sort_unstable_by(f64::total_cmp);
     let out = drawn.len() / 40;
-    let (low, high) = (drawn.get(out)?, drawn.get(drawn.len().checked_sub(1 + out)?)?);
+    let low = drawn.get(out)?;
+    let high = drawn.get(drawn.len().checked_sub(1 + out)?)?;
     Some((*low, *high))
 }
 
@@ -264,7 +267,8 @@ mod tests {
     #[test]
     fn a_slower_run_differs_significantly_and_an_identical_one_does_not() {
         use Significance::{Chance, Higher, Lower};
-        let (one, slower) = (run(40, 1_000, 1), run(40, 1_500, 2));
+        let one = run(40, 1_000, 1);
+        let slower = run(40, 1_500, 2);
         let found = compare(&one, &slower, false);
         assert_eq!(decisions(&found), [Chance, Higher, Higher, Higher]);
         let [by, low, high] = found.figures[1].difference.unwrap();
@@ -279,7 +283,8 @@ mod tests {
     #[test]
     fn false_positives_are_rare() {
         let seems = |seed: u64| {
-            let (one, other) = (run(20, 1_000, seed), run(20, 1_000, seed + 1_000));
+            let one = run(20, 1_000, seed);
+            let other = run(20, 1_000, seed + 1_000);
             compare(&one, &other, false).figures[1].verdict != Significance::Chance
         };
         let wrong = (0..15).filter(|seed| seems(*seed)).count();

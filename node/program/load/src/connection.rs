@@ -193,7 +193,8 @@ impl LoadConnection {
         timing: &mut Option<ServerTiming>,
     ) -> Result<u64, CallFault> {
         let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
-        let (mut before, mut data) = (0, Vec::new());
+        let mut before = 0;
+        let mut data = Vec::new();
         while self.wire.more(&mut data).await? {
             let events = splitter.push(&data).map_err(|_| CallFault::TooLarge)?;
             data.clear();

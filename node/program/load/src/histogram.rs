@@ -84,9 +84,11 @@ pub(crate) fn within(
     quantile: f64,
 ) -> Option<f64> {
     let wanted = all * quantile;
-    let (mut before, mut last) = (0.0, None);
+    let mut before = 0.0;
+    let mut last = None;
     for (bin, calls) in bins.filter(|(_, calls)| *calls > 0.0) {
-        let (from, to) = (bin.from as f64, bin.to as f64);
+        let from = bin.from as f64;
+        let to = bin.to as f64;
         if before + calls >= wanted {
             return Some(from + (to - from) * (wanted - before) / calls);
         }

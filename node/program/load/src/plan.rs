@@ -249,7 +249,8 @@ impl Iterator for Schedule<'_> {
 /// The endpoint that has this turn. Every other round reverses the order, so that a gradual
 /// slowdown affects both equally.
 fn whose(turn: u64, endpoints: u64) -> u64 {
-    let (round, place) = (turn / endpoints, turn % endpoints);
+    let round = turn / endpoints;
+    let place = turn % endpoints;
     if round % 2 == 0 { place } else { endpoints - 1 - place }
 }
 

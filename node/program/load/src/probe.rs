@@ -240,7 +240,8 @@ impl ProbedEndpoint {
     /// Reads the list of tools; returns the first page's result.
     async fn list(&mut self, talk: &mut ProbeConnection) -> Result<Value, CallFault> {
         self.tools.clear();
-        let (mut first, mut params) = (Value::Null, json!({}));
+        let mut first = Value::Null;
+        let mut params = json!({});
         for _ in 0..PAGES_MAX {
             let list = self.speech.request(TOOLS_LIST, &params, &self.arguments, 0);
             let mut page = talk.ask(&list).await?;

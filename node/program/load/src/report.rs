@@ -269,8 +269,10 @@ impl SliceReport {
 
 impl LoadSummary {
     pub fn of<'s>(slices: impl IntoIterator<Item = &'s SliceReport>) -> Self {
-        let (mut figures, mut times) = (Self::default(), LatencyHistogram::default());
-        let (mut seconds, mut came) = (0.0, 0);
+        let mut figures = Self::default();
+        let mut times = LatencyHistogram::default();
+        let mut seconds = 0.0;
+        let mut came = 0;
         for slice in slices {
             figures.calls += slice.calls();
             figures.right += slice.right;

@@ -173,7 +173,8 @@ impl LoadRun {
             }
             // Blocking is fine here: this thread has nothing else to do until all are ready.
             self.ready.wait();
-            let (begun, busy) = (self.begin(), worked());
+            let begun = self.begin();
+            let busy = worked();
             let crews = TaskTracker::new();
             let mut working = Vec::new();
             for (crew, open, timer) in ready {

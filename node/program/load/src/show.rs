@@ -111,7 +111,8 @@ pub fn subject(measured: &EndpointResults) -> String {
 /// A sentence that says how many calls succeeded and failed.
 pub fn verdict(measured: &EndpointResults) -> String {
     let total = &measured.total;
-    let (calls, right) = (count(total.calls), count(total.right));
+    let calls = count(total.calls);
+    let right = count(total.right);
     if total.calls == 0 {
         return "no call was made".to_owned();
     }

@@ -42,7 +42,8 @@ pub(crate) struct ServerTiming {
 impl ServerTiming {
     /// `None` if the header names no decision, like that of any other server or proxy.
     pub(crate) fn parse(header: &[u8]) -> Option<Self> {
-        let (mut is_denied, mut durations_us) = (None, [None; GatewayStep::ALL.len()]);
+        let mut is_denied = None;
+        let mut durations_us = [None; GatewayStep::ALL.len()];
         for metric in str::from_utf8(header).ok()?.split(',') {
             let mut parts = metric.split(';').map(str::trim);
             let name = parts.next()?;

@@ -409,7 +409,8 @@ fn begins_with(new: &Path, old: &Path) -> io::Result<bool> {
         opened => opened?,
     };
     let mut new = File::open(new)?;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     loop {
         ours.clear();
         theirs.clear();

@@ -88,7 +88,8 @@ fn approvals(row: &CallRow) -> Vec<String> {
             "refuse" => "rejected",
             other => other,
         };
-        let (user, at) = (&approval.user, time(Micros(approval.t)));
+        let user = &approval.user;
+        let at = time(Micros(approval.t));
         let reason = approval.reason.as_ref().map(|text| format!(": {text}"));
         let reason = reason.unwrap_or_default();
         format!("request {request} {decided} by {user} at {at}{reason}")

@@ -111,7 +111,8 @@ async fn revoked(trial: &DevGateway, show: &mut dyn FnMut(&str)) -> Result<u64, 
     show("\nA grant is revoked between two calls");
     let grant: DevGrant = trial.grant("leaver", trial.server, Some("github-issues")).await?;
     let mut agent = Agent::new(&grant)?;
-    let (tool, arguments) = ("list_issues", r#"{"owner":"acme","repo":"site"}"#);
+    let tool = "list_issues";
+    let arguments = r#"{"owner":"acme","repo":"site"}"#;
     let seen = agent.call(tool, arguments).await?;
     show(&format!("  allow  {tool} {arguments}\n         agent  {seen}"));
     trial.revoke(grant.id).await?;

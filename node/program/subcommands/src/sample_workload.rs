@@ -46,8 +46,8 @@ impl SampleWorkload {
             trial.apply(name, &format!("{policy:#}\n")).await?;
             let server = scene.start_server(trial, name, policy, false).await?;
             for number in 1..=USERS_PER_TEAM {
-                let (owner, label) =
-                    (format!("{team}-{number}@example.com"), format!("{team}-{number}"));
+                let owner = format!("{team}-{number}@example.com");
+                let label = format!("{team}-{number}");
                 let cluster = &trial.running.node.cluster;
                 // A reused directory has the grant of the last start, but not its token.
                 if let Some(old) = cluster.read(|state| Some(state.grant_by_label(&label)?.id)) {

@@ -146,7 +146,8 @@ fn alternatives(pattern: &str) -> Option<Vec<String>> {
     if pattern.len() > MAX_PATH_BYTES || pattern.contains('\\') {
         return None;
     }
-    let (mut pending, mut done) = (vec![pattern.to_owned()], Vec::new());
+    let mut pending = vec![pattern.to_owned()];
+    let mut done = Vec::new();
     let mut budget = MAX_ALTERNATIVES;
     while let Some(pattern) = pending.pop() {
         let Some((opened, after)) = pattern.split_once('}') else {

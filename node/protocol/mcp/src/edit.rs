@@ -143,9 +143,11 @@ impl<'m> WrappedCall<'m> {
     /// Rewrites the message as a direct call to `tool`, which is the server's own name for the
     /// tool.
     pub fn unwrapped(&self, message: &Message, tool: &str) -> Option<String> {
-        let (text, params) = (message.json().text(), message.params()?);
+        let text = message.json().text();
+        let params = message.params()?;
         let mut edits = JsonEdits::of(text);
-        let (name, wrapper) = (params.get("name")?, params.get("arguments")?);
+        let name = params.get("name")?;
+        let wrapper = params.get("arguments")?;
         edits.set(name.raw(), quoted(tool));
         if let Some(arguments) = &self.arguments {
             edits.set(wrapper.raw(), &**arguments);

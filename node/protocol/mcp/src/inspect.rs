@@ -121,7 +121,8 @@ pub fn inspect(message: &[u8]) -> ServerMessage {
 /// A fast path of [`inspect`] for a strictly parsed message. Returns `None` unless the message is a
 /// result with only the common fields, which carry no handles and no requests.
 pub fn classify_simple_response(message: Value<'_>) -> Option<RpcResponse> {
-    let (mut id, mut result) = (None, None);
+    let mut id = None;
+    let mut result = None;
     for (key, value) in message.entries() {
         match key.as_plain_str()? {
             "id" => id = Some(value),
@@ -173,7 +174,8 @@ fn read(message: &[u8]) -> Result<ServerMessage, InvalidServerMessage> {
         return Err(InvalidServerMessage::NotAMessage);
     }
     let id = envelope.get("id");
-    let (result, error) = (envelope.get("result"), envelope.get("error"));
+    let result = envelope.get("result");
+    let error = envelope.get("error");
     if let Some(method) = envelope.get("method") {
         let method = string(method).ok_or(InvalidServerMessage::NotAMessage)?;
         return match (id.map(Id::of_raw), result.or(error)) {
@@ -374,7 +376,9 @@ impl<'m> RawFields<'m> {
     /// The unchecked fields of an object, and those of its `result` if the same pass found them.
     /// Falls back to `serde_json` if skimming gives up on the text.
     fn split(text: &'m str) -> Result<(Self, Option<Self>), InvalidServerMessage> {
-        let (mut members, mut nested, mut of_result) = (Self::default(), Self::default(), None);
+        let mut members = Self::default();
+        let mut nested = Self::default();
+        let mut of_result = None;
         let is_object = InstructionSet::best().skim(text, |field| {
             if field.is_nested {
                 return nested.push(field.key.into(), field.value);

@@ -152,7 +152,8 @@ fn read(parser: &mut Parser, body: Vec<u8>) -> Result<Read, Malformed> {
     };
     let text = match parser.read(text.into()) {
         Ok(json) => {
-            let (text, odd) = (None, Vec::new());
+            let text = None;
+            let odd = Vec::new();
             return Ok(Read { json, text, odd });
         }
         Err(text) => text.into_string(),
@@ -242,7 +243,8 @@ fn page<E: Into<ListEntry>>(
     }
     let mut shown = String::from("[");
     let mut definitions = Vec::new();
-    let (mut shown_names, mut left_out) = (Vec::new(), Vec::new());
+    let mut shown_names = Vec::new();
+    let mut left_out = Vec::new();
     for (at, (tool, name)) in tools.elements().zip(&names).enumerate() {
         let is_one = |name: &&String| times.get(name.as_str()) == Some(&1);
         let evaluated = name.as_ref().filter(|name| !is_odd(at) && is_one(name));

@@ -325,7 +325,8 @@ impl Message {
             (1..=CLIENT_LABEL_BYTES).contains(&id.len())
                 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:/".contains(&byte))
         };
-        let (mut conversation, mut call) = (None, None);
+        let mut conversation = None;
+        let mut call = None;
         for (key, value) in self.meta().into_iter().flat_map(Value::entries) {
             let id = || value.as_plain_str().filter(is_id);
             match key.as_plain_str().unwrap_or_default() {

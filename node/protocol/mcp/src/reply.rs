@@ -73,7 +73,8 @@ pub fn tool_error_of(era: Era, id: &Id, texts: &[&str]) -> JsonReply {
         Era::Modern => r#","resultType":"complete""#,
     };
     let block = |text: &&str| format!(r#"{{"type":"text","text":{}}}"#, quoted(text));
-    let (id, content) = (id.token(), Vec::from_iter(texts.iter().map(block)).join(","));
+    let id = id.token();
+    let content = Vec::from_iter(texts.iter().map(block)).join(",");
     let result = format!(r#"{{"content":[{content}],"isError":true{result_type}}}"#);
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
     JsonReply { status: 200, retry_after_s: None, body: body.into_bytes() }
@@ -109,7 +110,8 @@ pub fn method_denied(id: &Id, method: &str) -> JsonReply {
 
 /// Like [`method_denied`], with advice for the client in the error's `data`.
 pub fn method_denied_with(id: &Id, method: &str, advice: &str) -> JsonReply {
-    let (text, data) = (format!("denied by policy: {method}"), quoted(advice));
+    let text = format!("denied by policy: {method}");
+    let data = quoted(advice);
     error(200, Some(id), METHOD_DENIED, &text, Some(&data))
 }
 

@@ -66,7 +66,8 @@ impl ToolWords {
         all.add(summary, IN_SUMMARY);
         all.add(rest, IN_REST);
         let arguments = tool.pointer("/inputSchema/properties").and_then(Value::as_object);
-        let (mut names, mut texts) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut texts = Vec::new();
         for (name, schema) in arguments.into_iter().flatten() {
             names.push(&**name);
             let values = schema.get("enum").and_then(Value::as_array).into_iter().flatten();
@@ -159,8 +160,11 @@ pub struct ToolRanking {
 
 /// Ranks the tools. A query that is a tool's shown name puts that tool first.
 pub fn rank(tools: &[SearchedTool<'_>], query: &str) -> ToolRanking {
-    let (mut scores, mut unmatched) = (vec![(0.0_f32, 0.0_f32); tools.len()], Vec::new());
-    let (mut asked, mut meant, mut words) = (BTreeSet::new(), BTreeSet::new(), words(query));
+    let mut scores = vec![(0.0_f32, 0.0_f32); tools.len()];
+    let mut unmatched = Vec::new();
+    let mut asked = BTreeSet::new();
+    let mut meant = BTreeSet::new();
+    let mut words = words(query);
     words.truncate(QUERY_WORDS_MAX);
     let stems: Vec<String> = words.iter().map(|word| stem(word)).collect();
     for (at, (word, stem)) in words.iter().zip(&stems).enumerate() {

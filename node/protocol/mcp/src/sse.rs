@@ -206,7 +206,8 @@ pub fn without_comments(raw: Vec<u8>) -> Vec<u8> {
     if !line_starts.any(|start| raw.get(start) == Some(&b':')) {
         return raw;
     }
-    let (mut plain, mut rest) = (Vec::with_capacity(raw.len()), &*raw);
+    let mut plain = Vec::with_capacity(raw.len());
+    let mut rest = &*raw;
     while !rest.is_empty() {
         let (line, ending, after) = split_line(rest);
         plain.extend_from_slice(if line.starts_with(b":") { b":" } else { line });
@@ -257,7 +258,8 @@ pub fn with_data(event: &[u8], message: &[u8]) -> Vec<u8> {
 
 /// Prepends `prefix` to an event's ID. Without a prefix, removes the `id` and `retry` lines.
 pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
-    let (mut edited, mut rest) = (Vec::with_capacity(raw.len()), raw);
+    let mut edited = Vec::with_capacity(raw.len());
+    let mut rest = raw;
     while !rest.is_empty() {
         let (line, _, after) = split_line(rest);
         rest = after;

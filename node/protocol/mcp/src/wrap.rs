@@ -106,7 +106,8 @@ impl DataMarkers {
 
     /// Wraps a value and keeps its JSON type, which is all that the tool's listed schema states.
     fn value(&self, json: &str) -> String {
-        let (begin, end) = (quoted(&self.begin), quoted(&self.end));
+        let begin = quoted(&self.begin);
+        let end = quoted(&self.end);
         match json.as_bytes().first() {
             // The order survives a client that sorts keys.
             Some(b'{') => format!(r#"{{"begin":{begin},"data":{json},"end":{end}}}"#),

@@ -62,7 +62,8 @@ pub enum AcceptedFormats {
 impl AcceptedFormats {
     /// Reads the `Accept` headers of a request. If they name neither format, both are accepted.
     pub fn taken(headers: &HeaderMap) -> Self {
-        let (mut json, mut events) = (false, false);
+        let mut json = false;
+        let mut events = false;
         for value in headers.get_all(ACCEPT) {
             // What nearly every client sends.
             if value == BOTH_FORMS {
@@ -204,7 +205,8 @@ pub fn challenge_parameter<'a>(
         loop {
             let (before, after) = rest.split_once('=')?;
             let name = before.trim_end().rsplit([' ', ',']).next()?;
-            let (mut characters, mut value) = (after.trim_start().chars(), String::new());
+            let mut characters = after.trim_start().chars();
+            let mut value = String::new();
             let mut is_quoted = false;
             while let Some(character) = characters.next() {
                 match character {

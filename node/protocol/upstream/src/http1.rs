@@ -88,7 +88,8 @@ impl ResponseDecoder {
         response: &Response<()>,
         has_no_body: bool,
     ) -> Result<(), MalformedResponse> {
-        let (headers, is_old) = (response.headers(), response.version() == Version::HTTP_10);
+        let headers = response.headers();
+        let is_old = response.version() == Version::HTTP_10;
         let says = |option: &[u8]| {
             list(headers, &CONNECTION).any(|listed| listed.eq_ignore_ascii_case(option))
         };

@@ -108,7 +108,9 @@ impl SecretMask {
     /// Returns the masked text, if any value was found, and how many input bytes were consumed.
     fn replace(&self, text: &[u8], is_last: bool) -> (Option<Vec<u8>>, usize) {
         let may_begin = |byte: &u8| self.begins.get(usize::from(*byte)) == Some(&true);
-        let (mut masked, mut copied, mut at) = (None::<Vec<u8>>, 0, 0);
+        let mut masked = None::<Vec<u8>>;
+        let mut copied = 0;
+        let mut at = 0;
         let end = loop {
             at += self.ordinary_bytes(text.get(at..).unwrap_or_default());
             let rest = text.get(at..).unwrap_or_default();
@@ -380,8 +382,10 @@ mod tests {
 
     /// The text as a client gets it, if it arrives in chunks of this size.
     fn in_chunks(value: &str, text: &str, size: usize) -> String {
-        let (mask, held) = (mask(value).unwrap(), Bytes::new());
-        let (mut body, mut all) = (MaskedBody { mask, held }, Vec::new());
+        let mask = mask(value).unwrap();
+        let held = Bytes::new();
+        let mut body = MaskedBody { mask, held };
+        let mut all = Vec::new();
         for chunk in text.as_bytes().chunks(size) {
             all.extend(body.step(&mut Bytes::copy_from_slice(chunk), false).unwrap());
         }
@@ -420,7 +424,8 @@ mod tests {
         for setting in ["eu-1", "postgres", "123456789012"] {
             assert!(mask(setting).is_none(), "{setting}");
         }
-        let (url, text) = ("postgres://postgres:postgres@db/shop", "postgres_query");
+        let url = "postgres://postgres:postgres@db/shop";
+        let text = "postgres_query";
         assert_eq!(in_chunks(url, text, 3), text);
         let text = "data: \"token-012 token-012%\"\n\n";
         assert_eq!(mask("token-0123").unwrap().replace(text.as_bytes(), false), (None, text.len()));

@@ -157,7 +157,8 @@ impl Pool {
         outgoing: Outgoing,
         admit: Moment,
     ) -> Result<SentRequest, NotSent> {
-        let (shared, clock) = (&*self.shared, self.shared.clock);
+        let shared = &*self.shared;
+        let clock = self.shared.clock;
         let now = clock.moment();
         if now >= admit {
             return Err(NotSent::DeadlinePassed);
@@ -208,7 +209,9 @@ impl Pool {
         port: u16,
         networks: &[IpNet],
     ) -> Result<TcpStream, ConnectFailure> {
-        let (ways, clock, after) = (&self.shared.limits.ways, self.shared.clock, TUNNEL_WITHIN);
+        let ways = &self.shared.limits.ways;
+        let clock = self.shared.clock;
+        let after = TUNNEL_WITHIN;
         let deadline = clock.moment().after(after);
         let opening = tunnel((host, port), networks, ways, clock, deadline);
         let opened = clock.within(deadline, opening).await;

@@ -402,7 +402,8 @@ impl Secrets {
         if let Some(value) = reference.path().and_then(|path| self.known(&path)) {
             return Ok(value);
         }
-        let (secrets, asked) = (self.clone(), reference.clone());
+        let secrets = self.clone();
+        let asked = reference.clone();
         let read = tokio::task::spawn_blocking(move || secrets.value(&asked));
         let source = match tokio::time::timeout(READ_WITHIN, read).await {
             Ok(Ok(value)) => return value,

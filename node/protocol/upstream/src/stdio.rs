@@ -257,7 +257,8 @@ impl StdioServer {
 
     /// Validates a definition as it is stored.
     pub fn new(definition: StdioDefinition<'_>) -> Result<Self, StdioError> {
-        let (command, reads) = (definition.command, definition.reads());
+        let command = definition.command;
+        let reads = definition.reads();
         if command.first().is_none_or(String::is_empty) {
             return Err(StdioError::Nothing);
         }

@@ -260,7 +260,8 @@ impl Target {
     /// port.
     #[must_use]
     pub fn with_ca_of(self, server: &Self) -> Self {
-        let (own, other) = (&self.origin, &server.origin);
+        let own = &self.origin;
+        let other = &server.origin;
         if (&own.host, own.port) == (&other.host, other.port) {
             self.issued_by(other.ca.clone()).presenting(other.identity.clone())
         } else {
@@ -352,7 +353,8 @@ impl fmt::Debug for Target {
 /// Credentials that a URL names in braces, each once. Other braces are text, as in a query that
 /// holds JSON.
 fn references(url: &str) -> Result<Vec<Reference>, TargetError> {
-    let (mut found, mut rest) = (Vec::new(), url);
+    let mut found = Vec::new();
+    let mut rest = url;
     while let Some((_, behind)) = rest.split_once('{') {
         if !behind.starts_with("stored:") && !behind.starts_with("own:") {
             rest = behind;

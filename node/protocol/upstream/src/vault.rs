@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_data_key_is_unwrapped_by_the_key_that_wrapped_it() {
-        let (vault, key) = (VaultId([1; 16]), DataKey::generate(2).unwrap());
+        let vault = VaultId([1; 16]);
+        let key = DataKey::generate(2).unwrap();
         let wrapped = wrapping(1).wrap(&vault, &key).unwrap();
         assert_eq!(wrapped.len(), 110);
         let unwrapped = wrapping(1).unwrap(&vault, &wrapped).unwrap();

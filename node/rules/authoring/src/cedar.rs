@@ -43,7 +43,9 @@ pub struct TranslationNote {
 fn placed(text: &str, mut notes: Vec<(usize, String)>) -> Vec<TranslationNote> {
     notes.sort_unstable();
     notes.dedup();
-    let (mut line, mut column, mut done) = (1, 1, 0);
+    let mut line = 1;
+    let mut column = 1;
+    let mut done = 0;
     let place = |(at, message): (usize, String)| {
         for c in text.get(done..at).unwrap_or_default().chars() {
             (line, column) = if c == '\n' { (line + 1, 1) } else { (line, column + 1) };
@@ -74,7 +76,8 @@ fn ten_thousandths(text: &str) -> Option<i64> {
 
 /// The opposite of [`ten_thousandths`], with at least one digit after the point.
 fn decimal_text(units: i64) -> String {
-    let (sign, size) = (if units < 0 { "-" } else { "" }, units.unsigned_abs());
+    let sign = if units < 0 { "-" } else { "" };
+    let size = units.unsigned_abs();
     let fraction = format!("{:04}", size % 10_000);
     format!("{sign}{}.{:0<1}", size / 10_000, fraction.trim_end_matches('0'))
 }

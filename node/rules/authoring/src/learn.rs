@@ -188,7 +188,9 @@ impl Learner {
 
     /// Writes the policy. Ranges and rates are widened by the margin.
     pub fn finish(self, margin_percent: u32) -> Result<LearnedPolicy, UnwritablePolicy> {
-        let (mut entries, mut tools, mut left_out) = (Map::new(), Vec::new(), self.left_out);
+        let mut entries = Map::new();
+        let mut tools = Vec::new();
+        let mut left_out = self.left_out;
         let names = || Vec::from_iter(self.tools.keys().map(String::as_str)).join(" ");
         let mut sets = GeneratedSets::new(&self.server.clone().unwrap_or_else(names));
         for (name, tool) in &self.tools {

@@ -267,7 +267,8 @@ impl LibraryEntry {
     }
 
     pub(crate) fn compare(&self, tools: &[DescribedTool]) -> LibraryMatch {
-        let (mut added, mut changed) = (BTreeSet::new(), BTreeSet::new());
+        let mut added = BTreeSet::new();
+        let mut changed = BTreeSet::new();
         let mut missing: BTreeSet<&str> = self.tools.keys().map(String::as_str).collect();
         for tool in tools {
             missing.remove(tool.name());

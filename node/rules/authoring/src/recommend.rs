@@ -266,8 +266,12 @@ fn draft(
     tools: impl Iterator<Item = KnownTool>,
     PolicyRequest { server, read_only, facts, .. }: PolicyRequest<'_>,
 ) -> DraftedEntries {
-    let (mut entries, mut all, mut unrecognised) = (Map::new(), Vec::new(), Vec::new());
-    let (mut sets, mut checked, mut shells) = (GeneratedSets::new(server), 0, 0);
+    let mut entries = Map::new();
+    let mut all = Vec::new();
+    let mut unrecognised = Vec::new();
+    let mut sets = GeneratedSets::new(server);
+    let mut checked = 0;
+    let mut shells = 0;
     for (name, mut known) in by_name(tools) {
         let rules = Vec::from_iter(known.rules.iter().flat_map(|it| it.of_tool(&name, read_only)));
         known.subjects.retain(|role| known.tool.is(ToolClass::of_role(role)));
@@ -427,7 +431,8 @@ fn rules_of(
     extra: &[Value],
     exception: Option<ApprovalException>,
 ) -> Value {
-    let (tool, mut entry) = (&shown.tool, json!({}));
+    let tool = &shown.tool;
+    let mut entry = json!({});
     if shown.treatment == ToolTreatment::Deny {
         return json!({"deny": "This tool makes changes, and this policy is read-only."});
     }

@@ -128,7 +128,8 @@ impl<'a> PatternPass<'a> {
         direction: ScanDirection,
         mut found: impl FnMut(usize) -> bool,
     ) -> Option<bool> {
-        let (mut chars, is_forward) = (self.text.chars(), direction == ScanDirection::Forward);
+        let mut chars = self.text.chars();
+        let is_forward = direction == ScanDirection::Forward;
         let mut at = if is_forward { 0 } else { self.text.len() };
         loop {
             self.pending.push(self.nfa.start_anchored());
@@ -147,7 +148,8 @@ impl<'a> PatternPass<'a> {
                 if index > 0 {
                     self.follow(at)?;
                 }
-                let (nfa, waiting) = (self.nfa, self.waiting.drain(..));
+                let nfa = self.nfa;
+                let waiting = self.waiting.drain(..);
                 self.pending.extend(waiting.filter_map(|id| vm::after(nfa.state(id), byte)));
             }
             at = behind;

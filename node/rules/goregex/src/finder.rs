@@ -62,7 +62,8 @@ impl Finder {
         if self.regex.has_dfa() && !self.is_match(text, steps)? {
             return Ok(());
         }
-        let (mut memory, mut from) = (self.memory.get(), 0);
+        let mut memory = self.memory.get();
+        let mut from = 0;
         while let Some(found) = self.first(&mut memory, text, from, steps)? {
             from = found.end + usize::from(found.is_empty());
             if !found.is_empty() {
@@ -82,7 +83,8 @@ impl Finder {
         let SearchMemory { here, next, pending, reached, round } = memory;
         reached.resize(self.nfa.states().len(), 0);
         next.clear();
-        let (bytes, mut found) = (text.as_bytes(), None);
+        let bytes = text.as_bytes();
+        let mut found = None;
         for at in from..=bytes.len() {
             mem::swap(here, next);
             next.clear();

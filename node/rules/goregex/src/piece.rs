@@ -54,7 +54,8 @@ impl PatternPiece {
             0 if max.is_some() => 1,
             count => count.max(1).saturating_mul(self.copies),
         };
-        let (height, depth) = (self.height + 1, self.depth + 1);
+        let height = self.height + 1;
+        let depth = self.depth + 1;
         let sub = self.hir.into();
         let hir = Hir::repetition(Repetition { min, max, greedy, sub });
         Self { hir, shape: GoShape::Other, height, depth, copies }
@@ -83,7 +84,9 @@ impl PatternPiece {
         {
             return only;
         }
-        let (mut height, mut depth, mut copies) = (1, 1, 1);
+        let mut height = 1;
+        let mut depth = 1;
+        let mut copies = 1;
         for piece in pieces.iter() {
             // Go flattens nested nodes of the same kind, so they add no level.
             let level = u32::from(piece.shape != shape);

@@ -89,7 +89,8 @@ impl AuditFields {
             // Without a commitment, nothing would bind a payload to its record.
             AuditLevel::Keys => Some(Capture::None),
             AuditLevel::Commit | AuditLevel::Sealed => {
-                let (own, inherited) = (sealed(self.level), sealed(Some(level)));
+                let own = sealed(self.level);
+                let inherited = sealed(Some(level));
                 self.capture.or(own).or(section.capture).or(inherited)
             }
         };

@@ -193,7 +193,9 @@ pub(crate) fn left_open(
     if values.as_ref().is_some_and(|test| test.values.is_empty()) {
         return None;
     }
-    let (seen, ask, limit) = (Arc::clone(&plan.seen), plan.ask, plan.limit);
+    let seen = Arc::clone(&plan.seen);
+    let ask = plan.ask;
+    let limit = plan.limit;
     let open =
         Deferred { rule, indeterminate, seen, ask, values, limit, marked: None, check: None };
     match plan.subject.as_deref().filter(|_| !indeterminate) {
@@ -464,7 +466,8 @@ pub(crate) fn is_oversized(condition: &Condition, arguments: Option<Value<'_>>) 
 #[cold]
 #[inline(never)]
 fn selects_too_much(path: &Path, arguments: Option<Value<'_>>) -> bool {
-    let (mut values, mut bytes) = (0, 0);
+    let mut values = 0;
+    let mut bytes = 0;
     let mut add = |end| {
         if let PathEnd::At(Found::Value(value)) = end {
             values += 1;

@@ -285,7 +285,9 @@ fn each_mark(text: &str, show: Show<'_>) {
 
 /// The bytes from each marker to the end of its word.
 fn words_from(text: &str, marker: &Lazy<Literals>) -> usize {
-    let (text, mut end, mut bytes) = (text.as_bytes(), 0, 0);
+    let text = text.as_bytes();
+    let mut end = 0;
+    let mut bytes = 0;
     while let Some(at) = Lazy::get(marker).find(text, end) {
         end = run_end(text, at, |b| !matches!(b, b' ' | b'\t' | b'\r' | b'\n' | b'"'));
         bytes += CANDIDATE_BYTES + end - at;

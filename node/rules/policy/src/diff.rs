@@ -104,7 +104,8 @@ pub fn diff(old: Value<'_>, new: Value<'_>) -> Vec<Change> {
         ("$schema", DocumentPart::Other, "`$schema` changes"),
     ] {
         let digest = |value| digest_of(part, value);
-        let (one, two) = (old.get(name), new.get(name));
+        let one = old.get(name);
+        let two = new.get(name);
         if one.map(digest) != two.map(digest) {
             let place = |value: Option<Value<'_>>| value.map(|_| format!("/{name}"));
             let text = format!("{text} to {}", value_or_none(two));
@@ -142,7 +143,8 @@ pub fn only_restricts<'d>(old: Value<'d>, new: Value<'d>) -> Option<Vec<String>>
     let known = BTreeSet::from_iter(names(old).map(|(name, _)| name));
     // A denied tool that becomes visible shows its definition.
     let hidden = |root| BTreeSet::from_iter(HIDE.of(root).into_iter().map(|(_, name)| name));
-    let (was_hidden, is_hidden) = (hidden(old), hidden(new));
+    let was_hidden = hidden(old);
+    let is_hidden = hidden(new);
     let appears = names(new).any(|(name, _)| {
         name != "*"
             && !is_hidden.contains(&*name)
@@ -265,7 +267,8 @@ impl Changes {
     }
 
     fn names(&mut self, old: Value<'_>, new: Value<'_>, names: &NameSet) {
-        let (before, after) = (names.of(old), names.of(new));
+        let before = names.of(old);
+        let after = names.of(new);
         let place = |index: usize| {
             let mut pointer = String::from(names.pointer);
             push_index(&mut pointer, index);
@@ -310,8 +313,8 @@ impl Changes {
 
     fn tools(&mut self, old: Value<'_>, new: Value<'_>) {
         let hidden = |root| HIDE.of(root).into_iter().map(|(_, name)| name);
-        let (before, after): (BTreeSet<_>, BTreeSet<_>) =
-            (hidden(old).collect(), hidden(new).collect());
+        let before: BTreeSet<_> = hidden(old).collect();
+        let after: BTreeSet<_> = hidden(new).collect();
         let names: BTreeSet<String> = tool_names(old).chain(tool_names(new)).collect();
         for name in &names {
             let tool =
@@ -433,7 +436,8 @@ impl Changes {
                 self.add(Direction::Loosens, Some(name), place, text);
             }
             (Some(old), Some(new)) => {
-                let (before, after) = (set(old), set(new));
+                let before = set(old);
+                let after = set(new);
                 for gone in before.difference(&after) {
                     let text = format!("argument `{}` is no longer allowed", escaped(gone));
                     self.add(Direction::Tightens, Some(name), place.clone(), text);

@@ -170,7 +170,8 @@ impl MarkPlan {
     /// The normal form of one mark; empty if all of its arguments are absent. An absent argument
     /// equals an empty one, because optional fields come in both forms.
     fn value(&self, arguments: Option<Value<'_>>, element: Option<Value<'_>>) -> Option<String> {
-        let (mut text, mut has_value) = (String::new(), false);
+        let mut text = String::new();
+        let mut has_value = false;
         for (path, kind) in self.paths.iter().zip(&self.definition.kinds) {
             let (array, rest) = split_at_array(path);
             let normal = match read(if array.is_empty() { arguments } else { element }, rest) {

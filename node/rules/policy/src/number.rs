@@ -163,7 +163,8 @@ impl Decimal {
             (_, 0) => return Ordering::Greater,
             (_, _) => {}
         }
-        let (own, others) = (self.coefficient.ilog10(), other.coefficient.ilog10());
+        let own = self.coefficient.ilog10();
+        let others = other.coefficient.ilog10();
         let magnitude = self.exponent.saturating_add(i64::from(own));
         let others_magnitude = other.exponent.saturating_add(i64::from(others));
         magnitude.cmp(&others_magnitude).then_with(|| {

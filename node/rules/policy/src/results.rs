@@ -156,7 +156,8 @@ impl<'p> Inspection<'p> {
     /// would deliver, and those of guardrails to the result of [`Self::before_team`].
     pub fn checks(self) -> impl Iterator<Item = ResultCheck<'p>> {
         self.plans().flat_map(|plan| &plan.results).filter_map(move |rule| {
-            let (check, message) = (rule.check()?, rule.on_deny.as_deref());
+            let check = rule.check()?;
+            let message = rule.on_deny.as_deref();
             let is_of_guardrail = self.guardrail_with(rule).is_some();
             Some(ResultCheck { check, rule: self.name_of(rule), message, is_of_guardrail })
         })
@@ -303,9 +304,13 @@ fn evaluate<'p>(
     }
     let mut searches = Vec::from_iter(searches);
     searches.sort_by_key(|search| search.runs_last());
-    let (mut redacted, mut copied, mut grown) = (String::new(), 0, 0);
+    let mut redacted = String::new();
+    let mut copied = 0;
+    let mut grown = 0;
     for value in texts.values {
-        let (span, mut text, mut is_changed) = (value.span, value.text, false);
+        let span = value.span;
+        let mut text = value.text;
+        let mut is_changed = false;
         for search in &mut searches {
             if search.rule.withholds || (value.is_number && !search.reads_numbers()) {
                 continue;

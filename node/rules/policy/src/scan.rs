@@ -55,7 +55,9 @@ pub(crate) fn bits(block: &Block, class: impl Fn(u8x32) -> u8x32) -> u64 {
 /// The offsets of the bits that `marks_of` returns for each block of the text.
 #[inline(always)]
 fn marked(text: &[u8], mut marks_of: impl FnMut(&Block) -> u64) -> impl Iterator<Item = usize> {
-    let (mut rest, mut end, mut marks) = (text, 0, 0_u64);
+    let mut rest = text;
+    let mut end = 0;
+    let mut marks = 0_u64;
     core::iter::from_fn(
         #[inline(always)]
         move || {

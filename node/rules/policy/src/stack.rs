@@ -89,7 +89,8 @@ impl PolicyStack {
     /// The same stack with another policy in one layer.
     #[must_use]
     pub fn replacing(&self, layer: StackLayer, policy: Arc<Policy>) -> Self {
-        let (mut own, mut guardrails) = (Arc::clone(&self.own), self.guardrails().to_vec());
+        let mut own = Arc::clone(&self.own);
+        let mut guardrails = self.guardrails().to_vec();
         let at = usize::from(layer.0).checked_sub(1);
         *at.and_then(|at| guardrails.get_mut(at)).map_or(&mut own, |it| &mut it.policy) = policy;
         let namespace = self.namespace().map(String::from);

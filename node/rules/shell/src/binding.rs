@@ -60,7 +60,8 @@ impl<'a> ArgumentBinding<'a> {
 
     /// Binds the flags and operands that follow the head.
     pub(crate) fn tail(&mut self, synopsis: &'a Synopsis) -> ShellResult {
-        let (flags, slots) = (&synopsis.flags, synopsis.operands.as_slice());
+        let flags = &synopsis.flags;
+        let slots = synopsis.operands.as_slice();
         if synopsis.is_wrapper() {
             return self.wrapper(flags, slots);
         }
@@ -165,7 +166,8 @@ impl<'a> ArgumentBinding<'a> {
 
     /// Binds short flags such as `-la` and `-n5`.
     fn cluster(&mut self, flags: &'a FlagList, word: ShellWord<'a>) -> ShellResult {
-        let (known, has_any_flag) = (word.prefix(), flags.has(ANY_FLAG));
+        let known = word.prefix();
+        let has_any_flag = flags.has(ANY_FLAG);
         for (at, letter) in known.char_indices().skip(1) {
             self.short_flags += 1;
             if self.short_flags > limits::SHORT_FLAGS {

@@ -51,7 +51,8 @@ impl SegmentShape {
 
     /// Whether this segment of a path can have one of the listed names.
     pub(crate) fn can_be(&self, listed: &Self) -> bool {
-        let ((start, end), (listed_start, listed_end)) = (self.ends(), listed.ends());
+        let (start, end) = self.ends();
+        let (listed_start, listed_end) = listed.ends();
         match (self, listed) {
             (Self::Exact(name), _) => listed.has(name),
             // A shell's wildcard does not match a leading dot.

@@ -101,7 +101,8 @@ impl ShellCheck<'_> {
         access: PathAccess,
         cwd: Option<&str>,
     ) -> ShellResult<String> {
-        let (mut inner, mut respelt) = (word.text.rsplit_once(':').map(|(_, inner)| inner), None);
+        let mut inner = word.text.rsplit_once(':').map(|(_, inner)| inner);
+        let mut respelt = None;
         if self.is_windows {
             // A colon after the drive's is read as in `HEAD:a`, and both sides are checked.
             let is_read = access == PathAccess::Read;

@@ -222,8 +222,11 @@ impl<'a> ScriptWalk<'a> {
     ) -> ShellResult<StatesAfter> {
         let prefix = command.prefix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
         let suffix = command.suffix.iter().flat_map(|it| &it.0).map(|it| self.part(it));
-        let (mut words, mut inputs, mut redirected) = (Vec::new(), Vec::new(), None);
-        let (mut state, mut local) = (before.clone(), None);
+        let mut words = Vec::new();
+        let mut inputs = Vec::new();
+        let mut redirected = None;
+        let mut state = before.clone();
+        let mut local = None;
         for part in prefix.chain(command.word_or_name.iter().map(Ok)).chain(suffix) {
             let part = part?;
             let source = self.script.item(&part.value)?.word().source;

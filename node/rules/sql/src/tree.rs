@@ -329,7 +329,8 @@ impl SqlVisitor<'_> {
     fn column(&mut self, alias: &Ident, name: &Ident) -> Result<(), SqlObjection> {
         match self.rule.dialect {
             Postgres => {
-                let (alias, name) = (self.part(alias)?, self.part(name)?);
+                let alias = self.part(alias)?;
+                let name = self.part(name)?;
                 if let Some(scope) = self.scopes.last_mut() {
                     scope.add_reference(alias, name);
                 }

@@ -63,8 +63,10 @@ impl Unpacking<'_> {
                 |state: &State| id.is_some_and(|(id, day)| state.day_key(&id, day).is_some());
             !with_keys.is_none_or(is_held) && !self.required.erased.contains_key(&(grant, day))
         };
-        let (mut files, mut faults) = (PayloadFiles::open(self.into), BTreeMap::new());
-        let (mut first_day, mut keyless) = (None, BTreeMap::new());
+        let mut files = PayloadFiles::open(self.into);
+        let mut faults = BTreeMap::new();
+        let mut first_day = None;
+        let mut keyless = BTreeMap::new();
         for (index, record) in signed_records(self.into, first, self.settled) {
             let Ok(view) = RecordView::parse(&record) else { break };
             let first_day = *first_day.get_or_insert(view.t.0 / DAY_US);

@@ -129,7 +129,9 @@ impl Uploader {
         let local = dir::segments(source.data).map_err(ArchiveError::at(source.data))?;
         let from = at.record.max(expired_before(source.data));
         let from = from.max(local.first().copied().unwrap_or(0));
-        let (mut files, mut next, mut damaged) = (PayloadFiles::open(source.data), from, None);
+        let mut files = PayloadFiles::open(source.data);
+        let mut next = from;
+        let mut damaged = None;
         let mut records = open_records(source, from)?;
         while next < self.writer.size() {
             let record = records.next().and_then(Result::ok);

@@ -377,7 +377,8 @@ impl<E: Engine> Backfill<E> {
         let mut incoming = Incoming::segment(segment, hole);
         while !incoming.is_whole() {
             sleep_until(*due).await;
-            let (at, begun) = (incoming.bytes(), Instant::now());
+            let at = incoming.bytes();
+            let begun = Instant::now();
             let chunk = self.read(node, segment, at, READ_BYTES_LIMIT).await?;
             if chunk.is_empty() {
                 break;
@@ -415,7 +416,8 @@ impl<E: Engine> Backfill<E> {
 
     /// The number of bytes of the listed segments that this node lacks.
     fn bytes_missing(&self, list: &SegmentList) -> u64 {
-        let (holes, held) = (self.missing(), self.engine.segments());
+        let holes = self.missing();
+        let held = self.engine.segments();
         let missing = list.values().map(|listed| {
             let hole = holes.partition_point(|hole| hole.until.records <= listed.segment);
             let is_missing = holes

@@ -267,7 +267,8 @@ impl Signer {
                 if agrees && size <= *self.kept.borrow() {
                     return Ok(CosignAnswer::Kept);
                 }
-                let (log, view) = (self.options.log_key.key_at(size), (self.options.view)());
+                let log = self.options.log_key.key_at(size);
+                let view = (self.options.view)();
                 let rule = log.and_then(|log| CosignQuorum::new(&log, view.voters).ok());
                 if !rule.is_some_and(|rule| rule.holds(&claim.checkpoint, &claim.note)) {
                     let from = claim.from;
@@ -449,7 +450,8 @@ impl Signer {
 
     /// Persists a promise to sign a checkpoint of this node's own audit log.
     async fn promise(&mut self, checkpoint: &Checkpoint) -> Result<PromiseResult, CosignError> {
-        let (size, root) = (checkpoint.size, checkpoint.root);
+        let size = checkpoint.size;
+        let root = checkpoint.root;
         match self.options.notebook.promise(size, root).await {
             Ok(()) => Ok(PromiseResult::Kept),
             Err(PromiseError::Failed(error)) => Err(CosignError::Notebook(error)),

@@ -76,7 +76,8 @@ impl PayloadRepair {
     ) -> Self {
         let saved = engine.payloads().note(PayloadNote::Checked).ok();
         let saved = saved.and_then(|bytes| CheckedPayloads::decode(&bytes));
-        let (saved, now) = (saved.unwrap_or_default(), Instant::now());
+        let saved = saved.unwrap_or_default();
+        let now = Instant::now();
         Self {
             engine: Arc::<E>::clone(engine),
             state: Arc::clone(state),
@@ -211,7 +212,8 @@ impl PayloadRepair {
 
     /// Checks and repairs the payloads of some records of one segment.
     async fn check(&mut self, segment: u64, records: Range<u64>) {
-        let (mut offset, mut next) = (0, segment);
+        let mut offset = 0;
+        let mut next = segment;
         let mut failed: Option<DeferredRecords> = None;
         while next < records.end {
             let Some(references) = self.read_references(segment, &mut offset, &mut next) else {
@@ -237,7 +239,8 @@ impl PayloadRepair {
             self.deferred.push(failed);
         }
         if read_to < records.end {
-            let (records, lacking) = (read_to..records.end, 0);
+            let records = read_to..records.end;
+            let lacking = 0;
             self.deferred.push(DeferredRecords { records, lacking });
         }
     }
@@ -252,7 +255,8 @@ impl PayloadRepair {
     ) -> Option<Vec<PayloadToCheck>> {
         let length = usize::try_from(READ_BYTES_LIMIT).ok()?;
         let bytes = self.engine.read_segment(segment, *offset, length).ok()?;
-        let (mut rest, mut references) = (bytes.as_slice(), Vec::new());
+        let mut rest = bytes.as_slice();
+        let mut references = Vec::new();
         while let Ok(Some(frame)) = next_frame(rest)
             && frame.header.first_index == *next
         {

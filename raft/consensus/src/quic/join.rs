@@ -88,7 +88,8 @@ pub async fn ask_to_join(
 ) -> Result<JoinExchange, JoinError> {
     let fingerprint = fingerprint.into();
     if request.len() > JOIN_REQUEST_BYTES_LIMIT {
-        let (bytes, limit) = (request.len(), JOIN_REQUEST_BYTES_LIMIT);
+        let bytes = request.len();
+        let limit = JOIN_REQUEST_BYTES_LIMIT;
         return Err(JoinError::TooLong { bytes, limit });
     }
     let local = |reason: String| JoinError::Local { reason };
@@ -145,7 +146,8 @@ async fn ask(
     request: Bytes,
 ) -> Result<JoinExchange, JoinError> {
     let broken = |lost: StreamLost| {
-        let (address, reason) = (address.to_owned(), lost.reason);
+        let address = address.to_owned();
+        let reason = lost.reason;
         if lost.undelivered {
             JoinError::Unreachable { address, reason }
         } else {

@@ -38,7 +38,8 @@ fn admit(shared: &Arc<QuicShared>, incoming: Incoming, service: &Arc<dyn PeerMes
     let proved = incoming.remote_address_validated();
     match shared.slots.take(incoming.remote_address().ip(), proved) {
         HandshakeAdmission::Free(slot) => {
-            let (shared, service) = (Arc::clone(shared), Arc::clone(service));
+            let shared = Arc::clone(shared);
+            let service = Arc::clone(service);
             let tasks = shared.tasks.clone();
             drop(tasks.spawn(greet(shared, incoming, slot, service)));
         }

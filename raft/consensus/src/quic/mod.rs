@@ -318,7 +318,8 @@ async fn call(
     urgency: Urgency,
     within: Duration,
 ) -> Result<Bytes, LinkError> {
-    let (bytes, limit) = (message.len(), streams::limit(urgency));
+    let bytes = message.len();
+    let limit = streams::limit(urgency);
     if bytes > limit {
         let reason = format!("the message is {bytes} bytes long; the limit is {limit}");
         return Err(unreachable(to, &reason));

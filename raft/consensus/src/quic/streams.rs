@@ -331,7 +331,8 @@ fn pump(
 ) -> Channel {
     let (send, outbound) = mpsc::channel(CHANNEL_MESSAGES);
     let (inbound, receive) = mpsc::channel(CHANNEL_MESSAGES);
-    let (writing, reading) = (used.cloned(), used.cloned());
+    let writing = used.cloned();
+    let reading = used.cloned();
     let all = Arc::clone(shared);
     shared.spawn(async move {
         write_all(writer, outbound, urgency).await;
@@ -372,7 +373,8 @@ async fn write_all(
         for message in messages.drain(..) {
             let length = length(&message).filter(|_| message.len() <= limit(urgency));
             let Some(length) = length else {
-                let (bytes, limit) = (message.len(), limit(urgency));
+                let bytes = message.len();
+                let limit = limit(urgency);
                 warn!(bytes, limit, "a message is too long to send; closed its stream");
                 writer.reset(QuicCloseCode::TooLong);
                 return;

@@ -148,7 +148,8 @@ impl PeerTls {
             return Err(QuicCloseCode::WrongProtocol);
         }
         let certificate = certificate(connection).ok_or(QuicCloseCode::NoCertificate)?;
-        let (named, key) = (node_of(&certificate), key_of(&certificate));
+        let named = node_of(&certificate);
+        let key = key_of(&certificate);
         match (named, key) {
             (Ok(named), Ok(key))
                 if named == (self.identity.cluster(), to.node) && to.peer.is_known_by(&key) =>
@@ -294,7 +295,8 @@ mod tests {
     fn resets_are_signed_alike_after_a_restart_and_by_no_other_node() {
         let key = PeerKey::generate().unwrap();
         let context = "tollbook peer stateless reset v1";
-        let (before, after) = (ResetKey(key.derive(context)), ResetKey(key.derive(context)));
+        let before = ResetKey(key.derive(context));
+        let after = ResetKey(key.derive(context));
         let mut signature = [0; blake3::OUT_LEN];
         before.sign(b"id", &mut signature);
         after.verify(b"id", &signature).unwrap();

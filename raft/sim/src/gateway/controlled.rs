@@ -51,7 +51,8 @@ impl Gateway {
     }
 
     async fn controlled_call(&self, tool: &str, controls: AdmissionControls, rng: &mut Rng) {
-        let (call, labels) = (self.numbers.call(), controls.labels.clone());
+        let call = self.numbers.call();
+        let labels = controls.labels.clone();
         let Some(intent) =
             self.cluster.read(|state| workload::controlled_intent(state, call, tool, controls))
         else {

@@ -33,8 +33,8 @@ impl Gateway {
             };
             target.tool =
                 rng.chance(300).then(|| if rng.chance(500) { "post" } else { "other" }.to_owned());
-            let (actor, id) =
-                ("sim".to_owned(), LockId(u32::try_from(rng.below(1 << 32)).unwrap_or(0)));
+            let actor = "sim".to_owned();
+            let id = LockId(u32::try_from(rng.below(1 << 32)).unwrap_or(0));
             let terms = LockTerms {
                 id,
                 target,

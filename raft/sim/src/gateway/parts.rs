@@ -24,14 +24,16 @@ impl Gateway {
             let Some(whole) = rng.pick(&grants).filter(|_| is_known) else {
                 continue;
             };
-            let (actor, grant) = ("sim".to_owned(), whole.id);
+            let actor = "sim".to_owned();
+            let grant = whole.id;
             let server = workload::server_id(rng.below(SERVERS));
             let command = if rng.chance(200) {
                 PartCommand::Remove { actor, grant, server }
             } else {
                 let id = workload::part_id(grant, numbers.fetch_add(1, Ordering::Relaxed));
                 let policy = Some(workload::policy_name(rng.below(POLICIES)));
-                let (part, owner) = (NewPart { id, server, policy }, whole.owner.clone());
+                let part = NewPart { id, server, policy };
+                let owner = whole.owner.clone();
                 let prefix = format!("p{}", rng.below(3));
                 PartCommand::Add { actor, grant, owner, part, prefix }
             };

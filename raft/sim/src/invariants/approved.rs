@@ -8,7 +8,8 @@ use crate::workload::APPROVER_COUNT;
 
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut approvers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    let (mut closed, mut used_by) = (BTreeSet::new(), BTreeMap::new());
+    let mut closed = BTreeSet::new();
+    let mut used_by = BTreeMap::new();
     for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let request = entry.text("request");
         let users = approvers.entry(request).or_default();

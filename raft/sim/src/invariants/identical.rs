@@ -33,7 +33,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
             let Some(ours) = audit_log.get(name) else {
                 continue;
             };
-            let (ours, bytes) = (whole(ours), whole(bytes));
+            let ours = whole(ours);
+            let bytes = whole(bytes);
             let length = ours.len().min(bytes.len());
             if ours.get(..length) != bytes.get(..length) {
                 return Err(format!("segment {name} of node {first} and of node {other} differ"));

@@ -11,7 +11,8 @@ use crate::audit_log::{grant_text, server_text};
 use crate::workload::whole_grant;
 
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
-    let (mut proposed, mut unseen) = (BTreeMap::new(), BTreeMap::new());
+    let mut proposed = BTreeMap::new();
+    let mut unseen = BTreeMap::new();
     for attempt in &evidence.history.attempts {
         if let Command::Lock(command) = &attempt.command
             && let LockCommand::Add { terms, .. } = &**command
@@ -23,7 +24,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
         }
     }
     // Each lock, and the ID of each grant's user, as of the current record.
-    let (mut locks, mut users) = (BTreeMap::<&str, &LockTerms>::new(), BTreeMap::new());
+    let mut locks = BTreeMap::<&str, &LockTerms>::new();
+    let mut users = BTreeMap::new();
     for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
         let target = entry.text("target");
         match entry.text("action") {

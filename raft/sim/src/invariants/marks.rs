@@ -22,7 +22,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
     // The call and the expiry of each payment's last mark.
     let mut marks = BTreeMap::<&str, (&str, u64)>::new();
     for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
-        let (call, tool) = (entry.text("call"), entry.text("tool"));
+        let call = entry.text("call");
+        let tool = entry.text("tool");
         let is_reported = entry.value.get("late").is_none() && entry.text("status") != "unknown";
         if entry.kind() == "outcome" && is_reported && unsent.contains(call) {
             marks.retain(|_, (of, _)| *of != call);

@@ -15,7 +15,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
         let Some(payload) = reference_in(&entry.bytes) else {
             continue;
         };
-        let (call, kind) = (entry.text("call"), entry.kind());
+        let call = entry.text("call");
+        let kind = entry.kind();
         if kind == "intent" {
             arguments.insert(call, payload);
         }

@@ -23,7 +23,8 @@ pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Res
             continue;
         }
         let wrong = |what: &str| Err(format!("record {index} was decided under another {what}"));
-        let (grant, server) = (entry.text("grant"), entry.text("server"));
+        let grant = entry.text("grant");
+        let server = entry.text("server");
         let active = |object, target| revisions.get(&(object, target)).copied();
         if active("grant", grant) != Some(entry.number("grant_revision")) {
             return wrong("revision of its grant");
@@ -96,7 +97,8 @@ fn named(evidence: &Evidence<'_>) -> BTreeMap<(String, u64), Vec<Option<String>>
         let is_part = object(entry) == Some("grant")
             && whole_grant(entry.text("target")) != entry.text("target");
         if is_part || matches!(entry.text("action"), "grant_rotate" | "grant_revoke") {
-            let (grant, revision) = (entry.text("target").to_owned(), entry.number("revision"));
+            let grant = entry.text("target").to_owned();
+            let revision = entry.number("revision");
             let before = named.get(&(grant.clone(), revision.saturating_sub(1)));
             let before = before.cloned().unwrap_or_default();
             named.entry((grant, revision)).or_default().extend(before);

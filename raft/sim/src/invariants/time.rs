@@ -7,7 +7,9 @@ use super::{Evidence, InvariantMonitor};
 pub(super) fn check(evidence: &Evidence<'_>, _witness: &InvariantMonitor) -> Result<(), String> {
     let mut before = (0, 0, 0);
     for (index, entry) in evidence.audit_log.entries.iter().enumerate() {
-        let (wall, t, log_index) = (entry.wall_us, entry.number("t"), entry.log_index);
+        let wall = entry.wall_us;
+        let t = entry.number("t");
+        let log_index = entry.log_index;
         if wall < before.0 || t < before.1 {
             return Err(format!(
                 "record {index} is of {t} (frame {wall}), the one before of {} (frame {})",

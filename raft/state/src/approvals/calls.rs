@@ -223,7 +223,9 @@ impl State {
         review: CallReview,
         message: Option<String>,
     ) -> CommandStepResult {
-        let (user, id, approves) = (&*review.user, &*review.request, !review.rejects);
+        let user = &*review.user;
+        let id = &*review.request;
+        let approves = !review.rejects;
         for text in [review.reason.as_deref(), message.as_deref()] {
             within("reason", text.map_or(0, str::len), limits::REASON_BYTES)?;
         }

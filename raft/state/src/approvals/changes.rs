@@ -519,7 +519,8 @@ impl State {
             fields.extend(request.team_name().map(|team| ("team", team.into())));
             fields
         };
-        let (title, pending) = (request.change.title(), side("pending"));
+        let title = request.change.title();
+        let pending = side("pending");
         let (name, fields) = match ruling {
             None => (&*title, (Vec::new(), pending)),
             Some(ApproverRuling::Reject(reason)) => (reason, (pending, side("rejected"))),

@@ -54,8 +54,9 @@ impl State {
         waiting.sort_by_key(|request| request.asked);
         let sizes = waiting.iter().map(|request| request.bytes());
         let mut bytes: usize = sizes.chain(parts.iter().map(Vec::len)).sum();
-        let (mut count, mut total, mut displaced) =
-            (waiting.len(), self.tools.request_bytes, Vec::new());
+        let mut count = waiting.len();
+        let mut total = self.tools.request_bytes;
+        let mut displaced = Vec::new();
         waiting.retain(|request| request.approvers.is_empty() && self.version() >= RELEASE_1_1);
         let mut oldest = waiting.into_iter();
         while count >= self.waiting_per_grant() || bytes > limits::GRANT_REQUESTS_BYTES {

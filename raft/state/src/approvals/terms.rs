@@ -96,7 +96,8 @@ impl State {
                 credentials.extend(stored.map(|one| one.map(|one| (one.id, one.version))));
             }
         }
-        let (account, connector) = (self.account_of(grant), self.connector(&grant.server));
+        let account = self.account_of(grant);
+        let connector = self.connector(&grant.server);
         let target = (grant.server, upstream, credentials, connector, account);
         let mut hash = Sha256::new_with_prefix(encode(&target));
         // The request's rules are numbered by these policies, and its values are for their sets.

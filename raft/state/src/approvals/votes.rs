@@ -83,7 +83,8 @@ impl State {
 
     /// Adds the user's vote to the lists that it counts for. Returns the groups that it rests on.
     pub(super) fn add_named_votes(&self, user: &str, request: &mut ApprovalRequest) -> Vec<String> {
-        let (is_confirmer, mut groups) = (self.is_confirmer(user, request), Vec::new());
+        let is_confirmer = self.is_confirmer(user, request);
+        let mut groups = Vec::new();
         for NamedVotes { list, votes } in &mut request.named {
             if is_confirmer || self.is_named(user, list) {
                 votes.push(user.into());

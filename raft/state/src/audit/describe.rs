@@ -194,7 +194,8 @@ impl State {
         if !self.describes_changes() {
             return;
         }
-        let (digest, chunks) = (&hex(digest), text_chunks(text));
+        let digest = &hex(digest);
+        let chunks = text_chunks(text);
         let parts = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         for (part, chunk) in (1..=parts).zip(chunks) {
             let record = TextRecord { of, digest, part, parts, chunk };

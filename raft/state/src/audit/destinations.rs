@@ -109,7 +109,8 @@ impl State {
         within("name", name.len(), limits::NAME_BYTES)?;
         let bytes = crate::codec::encode(&settings).len();
         within("destination", bytes, limits::DESTINATION_BYTES)?;
-        let (revision, kind) = (self.next_index(entry), settings.kind);
+        let revision = self.next_index(entry);
+        let kind = settings.kind;
         let position = match self.destination(&name) {
             Some(old) if old.settings == settings => return Ok(UNCHANGED),
             Some(old)

@@ -87,7 +87,9 @@ impl State {
             let changed = false;
             return CommandResult::Put { revision, changed };
         }
-        let (id, before, after) = (text::server(&server), text::hex_option(before), hex(&hash));
+        let id = text::server(&server);
+        let before = text::hex_option(before);
+        let after = hex(&hash);
         let record = Record::Manifest(record::Manifest {
             server: &id,
             server_name: &named.name,

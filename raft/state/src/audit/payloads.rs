@@ -60,7 +60,8 @@ impl State {
             bytes: 0,
             began: entry.t,
         });
-        let (file, at) = (current.file, current.bytes);
+        let file = current.file;
+        let at = current.bytes;
         self.payload_file = Some(PayloadFile { bytes: at.saturating_add(length), ..current });
         match entry.payloads.last_mut() {
             Some(write) if write.file == file => write.ciphertexts.push(ciphertext.clone()),

@@ -158,7 +158,8 @@ impl State {
             }
             Some(_) | None => {}
         }
-        let (name, old) = (hold.name.clone(), self.hold_fields(&hold.name));
+        let name = hold.name.clone();
+        let old = self.hold_fields(&hold.name);
         self.legal_holds.insert(name.clone(), hold);
         let fields = (old, self.hold_fields(&name));
         let event = AdminEvent { actor, action: AdminAction::HoldPut, target: &name, name: &name };

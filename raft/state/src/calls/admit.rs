@@ -118,7 +118,9 @@ impl State {
         by: BatchProposer,
         parts: &IntentParts,
     ) -> CommandResult {
-        let (asked, under, controls) = (&parts.asked, parts.under, &parts.controls);
+        let asked = &parts.asked;
+        let under = parts.under;
+        let controls = &parts.controls;
         let intent = &asked.intent;
         let revisions = Revisions {
             grant: intent.grant,
@@ -364,7 +366,8 @@ impl State {
                 self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
             }
             self.charge_large_payload(entry, recorded.parts, element.call);
-            let (call, t) = (element.call, entry.t);
+            let call = element.call;
+            let t = entry.t;
             self.open_insert(OpenCall {
                 call,
                 grant: intent.grant,
@@ -425,7 +428,8 @@ impl State {
             if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
                 self.request_add(entry, *new);
             }
-            let (t, frame) = (entry.t, [0; 32]);
+            let t = entry.t;
+            let frame = [0; 32];
             results.push(ElementResult::Denied(Denial {
                 call,
                 t,
@@ -452,7 +456,8 @@ impl State {
         (verdict, request): (RecordedDecision<'_>, Option<&str>),
         (held, is_over_budget): (&[QuotaReservation], bool),
     ) -> u64 {
-        let (asked, intent) = (&parts.asked, &parts.asked.intent);
+        let asked = &parts.asked;
+        let intent = &parts.asked.intent;
         let payload = parts.payloads.iter().find(|(of, _)| *of == element.call);
         let dropped = &Captured::Missing(NotCaptured::OverBudget);
         let payload = payload.map(|(_, captured)| if is_over_budget { dropped } else { captured });
@@ -532,7 +537,8 @@ impl State {
         server: &Server,
         task_of: Option<&'a str>,
     ) -> audit::record::RecordedContext<'a> {
-        let (context, is_hook) = (parts.context(call), server.upstream.is_hooks());
+        let context = parts.context(call);
+        let is_hook = server.upstream.is_hooks();
         let announced = context
             .filter(|_| !is_hook)
             .and_then(|it| self.announced_conversation(&parts.asked.intent.grant, it));
@@ -641,7 +647,8 @@ fn check_clear(intent: &Intent, clear: &[PlaintextArgument]) -> Result<(), Rejec
 fn check_fields(parts: &IntentParts) -> Result<(), Rejection> {
     check_clear(&parts.asked.intent, &parts.asked.clear)?;
     check_from(parts.asked.from.as_deref())?;
-    let (payloads, calls) = (&parts.payloads, parts.asked.intent.elements.len());
+    let payloads = &parts.payloads;
+    let calls = parts.asked.intent.elements.len();
     too_large("payloads", payloads.len(), calls)?;
     too_large("inputs", parts.inputs.len(), calls)?;
     parts.inputs.iter().try_for_each(|(_, of)| check_inputs(of))?;

@@ -215,7 +215,8 @@ impl State {
         let Some(grant) = self.grants.get(grant).filter(|_| !labels.is_empty() && bytes > 0) else {
             return;
         };
-        let (since, hour) = (self.next_index(entry), hour_of(entry.t));
+        let since = self.next_index(entry);
+        let hour = hour_of(entry.t);
         let account = self.account_of(grant);
         let packed = self.tools.sums.get_mut(&account);
         if packed.is_some_and(|packed| in_place::add(packed, labels, hour, bytes).is_some()) {

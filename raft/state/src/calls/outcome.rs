@@ -194,7 +194,8 @@ impl State {
 
     fn ending(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
         let gs = self.next_gs(entry, &ending.grant);
-        let (mut finds, mut seen) = (Vec::new(), SmallVec::<[_; 2]>::new());
+        let mut finds = Vec::new();
+        let mut seen = SmallVec::<[_; 2]>::new();
         if let Some(of) = ending.inspected {
             if !planted::is(Bug::DropSeenBytes) {
                 self.add_seen(entry, &ending.grant, &of.labels, of.text_bytes);

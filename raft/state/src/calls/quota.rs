@@ -298,7 +298,8 @@ impl State {
         let first = self.next_index(entry);
         let count = u64::try_from(counters.len()).unwrap_or(u64::MAX);
         let side = |count: usize| describe::single("counters", format!("{count}"));
-        let (old, mut raised) = (side(self.counters.len()), 0_usize);
+        let old = side(self.counters.len());
+        let mut raised = 0_usize;
         for Counter { key, used } in counters {
             entry.touch(Row::Counter(key.clone()));
             let now = self.counters.get_or_default(key);

@@ -35,7 +35,8 @@ pub(crate) struct TaskCall {
 
 impl ToolTables {
     pub(crate) fn insert_task(&mut self, origin: TaskOrigin) -> ToolRow {
-        let (grant, handle) = (origin.grant, origin.handle);
+        let grant = origin.grant;
+        let handle = origin.handle;
         self.tasks.insert((grant, handle), origin);
         ToolRow::Task(grant, handle)
     }
@@ -131,7 +132,8 @@ impl State {
         (handle, report): &(Handle, TaskReport),
         bytes: u64,
     ) {
-        let (grant, handle) = (open.grant, *handle);
+        let grant = open.grant;
+        let handle = *handle;
         match (report, self.task_calls.get(&(grant, handle))) {
             (TaskReport::Ended(status), Some(task)) => {
                 let outcome = Outcome {

@@ -22,7 +22,8 @@ impl State {
         if let Err(rejection) = too_large("actor", put.actor.len(), limits::NAME_BYTES) {
             return CommandResult::Rejected(rejection);
         }
-        let (now, revision) = (entry.t, 1);
+        let now = entry.t;
+        let revision = 1;
         let latest = now.0.saturating_add(limits::JOIN_TOKEN_US);
         if put.expires <= now || put.expires.0 > latest {
             return CommandResult::Rejected(Rejection::Expires);
@@ -104,7 +105,8 @@ impl State {
 
     fn join_done(&mut self, entry: &mut Entry, node: u32, join: Join) {
         let row = Row::JoinToken(join.id);
-        let (before, old) = (self.row_digest(&row), self.join_token_fields(&join.id));
+        let before = self.row_digest(&row);
+        let old = self.join_token_fields(&join.id);
         let token = self.join_tokens.get_mut(&join.id);
         token.expect("the caller has seen it").joined = Some(JoinedNode {
             node,
@@ -115,7 +117,8 @@ impl State {
         let after = self.row_digest(&row);
         entry.touch(row);
         // Using the token creates its second revision.
-        let (id, revision) = (&text::join_token(&join.id), 2);
+        let id = &text::join_token(&join.id);
+        let revision = 2;
         let change = AdminChange {
             actor: id,
             action: AdminAction::Join,

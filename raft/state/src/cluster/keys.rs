@@ -80,7 +80,8 @@ impl State {
                 && !self.has_had_log_key(&change.new_key().to_string())
         });
         let change = change.ok_or(CommandResult::Recorded { first, count: 0 })?;
-        let (former, log_key) = (change.former().to_string(), change.new_key().to_string());
+        let former = change.former().to_string();
+        let log_key = change.new_key().to_string();
         let before = self.log_key_fields();
         let record = Record::Key(KeyRecord {
             epoch: self.begin_epoch(entry),

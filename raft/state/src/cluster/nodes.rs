@@ -84,7 +84,8 @@ impl State {
     /// audit log.
     fn start_refused(&mut self, entry: &mut Entry, new: &NodeBoot) -> CommandResult {
         let known = self.starts.get_mut(&new.node).expect("it is known, above");
-        let (start, boot) = (known.start, known.boot);
+        let start = known.start;
+        let boot = known.boot;
         if !known.refused.contains(&new.boot) {
             if known.refused.len() >= limits::BOOTS_PER_NODE {
                 known.refused.remove(0);

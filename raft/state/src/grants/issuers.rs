@@ -217,7 +217,8 @@ impl State {
         });
         let issuer =
             TrustedIssuer { name: name.into(), revision, subjects: subjects.collect(), settings };
-        let (before, (text, digest)) = (self.issuer_fields(name), issuer.text());
+        let before = self.issuer_fields(name);
+        let (text, digest) = issuer.text();
         self.issuers.insert(name.into(), Arc::new(issuer));
         self.record_issuer(entry, actor, AdminAction::IssuerPut, name, before);
         self.record_text(entry, "issuer", &digest, &text);

@@ -186,7 +186,9 @@ impl State {
         old: DescribedFields,
         grant: Grant,
     ) -> CommandResult {
-        let (id, revision, name) = (grant.id, grant.revision, grant.label.clone());
+        let id = grant.id;
+        let revision = grant.revision;
+        let name = grant.label.clone();
         let row = Row::Grant(id);
         let before = self.row_digest(&row);
         let is_active = grant.revoked_at.is_none();
@@ -201,7 +203,8 @@ impl State {
         self.void_outdated_requests_of(entry, id);
         let after = self.row_digest(&row);
         entry.touch(row);
-        let (target, name) = (&text::grant(&id), &name);
+        let target = &text::grant(&id);
+        let name = &name;
         self.described_change(
             entry,
             &(old, self.grant_fields(&id)),

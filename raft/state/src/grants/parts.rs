@@ -259,7 +259,8 @@ impl State {
         {
             return Err(self.full(Bound::GrantServers));
         }
-        let (label, before) = (format!("{}/{prefix}", grant.label), self.endpoint_fields(&grant));
+        let label = format!("{}/{prefix}", grant.label);
+        let before = self.endpoint_fields(&grant);
         if !is_own {
             within("label", label.len(), limits::NAME_BYTES)?;
             if let Some(holder) = self.grant_by_label(&label) {
@@ -417,7 +418,8 @@ impl State {
         grant: &Grant,
         before: describe::DescribedFields,
     ) -> CommandResult {
-        let (fields, target) = ((before, self.endpoint_fields(grant)), text::grant(&grant.id));
+        let fields = (before, self.endpoint_fields(grant));
+        let target = text::grant(&grant.id);
         let event = AdminEvent {
             actor,
             action: AdminAction::EndpointSet,

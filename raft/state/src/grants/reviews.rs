@@ -56,7 +56,8 @@ impl State {
             }
             ReviewedAccess::Role(user) => {
                 let name = self.role_assignment_of(user)?.user.clone();
-                let (mut fields, is_from_sso) = (self.role_fields(user), self.is_sso_role(user));
+                let mut fields = self.role_fields(user);
+                let is_from_sso = self.is_sso_role(user);
                 fields.retain(|(name, _)| !is_from_sso || *name != "expires");
                 fields.push(("user", name));
                 (fields, None)

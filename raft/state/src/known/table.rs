@@ -138,7 +138,8 @@ impl KnownTables {
         &'t self,
         (holder, name, hash): &ValueId,
     ) -> impl Iterator<Item = (ValueId, &'t KnownValue)> + use<'t> {
-        let (first, hash) = ((*holder, name.clone()), *hash);
+        let first = (*holder, name.clone());
+        let hash = *hash;
         self.sets.range(first.clone()..).flat_map(move |(id, set)| {
             let from = if *id == first { hash } else { FIRST_VALUE.2 };
             set.range(from..).map(|(hash, value)| ((id.0, id.1.clone(), *hash), value))

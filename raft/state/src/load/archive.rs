@@ -108,7 +108,9 @@ impl State {
 fn without_definition(server: &Server) -> Server {
     let withheld = Upstream::Http { url: WITHHELD_URL.into(), headers: Vec::new() };
     let upstream = if server.upstream == Upstream::Hooks { Upstream::Hooks } else { withheld };
-    let (name, created, revision) = (server.name.clone(), server.created, server.revision);
+    let name = server.name.clone();
+    let created = server.created;
+    let revision = server.revision;
     Server { id: server.id, name, upstream, created, revision }
 }
 

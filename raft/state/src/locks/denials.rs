@@ -175,7 +175,8 @@ impl State {
         let Some((bytes, budget)) = budgeted(parts, &parts.denied_budgets, call) else {
             return true;
         };
-        let (grant, day) = (self.whole_grant(parts.asked.intent.grant), day_of(entry.t));
+        let grant = self.whole_grant(parts.asked.intent.grant);
+        let day = day_of(entry.t);
         let today = self.denials.get(&grant).filter(|counts| counts.day == day);
         let used = today.map_or(0, |counts| counts.payload_bytes);
         let total = used.saturating_add(bytes);

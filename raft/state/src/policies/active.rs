@@ -42,7 +42,8 @@ impl State {
             past: old.map(Policy::history).unwrap_or_default(),
         };
         let row = Row::Policy(put.name.clone());
-        let (before, old) = (self.row_digest(&row), self.policy_fields(&put.name));
+        let before = self.row_digest(&row);
+        let old = self.policy_fields(&put.name);
         if let Some(former) = self.policies.insert(put.name.clone(), policy) {
             self.keep_former(entry, former);
         }
@@ -102,7 +103,8 @@ impl State {
         self.remove_former_marks(entry, actor, name);
         self.shadow_remove(entry, actor, name);
         let row = Row::Policy(name.into());
-        let (before, old) = (self.row_digest(&row), self.policy_fields(name));
+        let before = self.row_digest(&row);
+        let old = self.policy_fields(name);
         self.policies.remove(name);
         self.forget_former(entry, name, u64::MAX);
         self.forget_authors(entry, name);
@@ -129,7 +131,9 @@ impl Policy {
     /// The `past` of this policy's next revision.
     fn history(&self) -> alloc::vec::Vec<PastRevision> {
         let forget = self.past.len().saturating_add(1).saturating_sub(limits::POLICY_HISTORY);
-        let (revision, digest, applied) = (self.revision, self.digest, self.applied);
+        let revision = self.revision;
+        let digest = self.digest;
+        let applied = self.applied;
         let this = PastRevision { revision, digest, applied };
         self.past.iter().copied().skip(forget).chain([this]).collect()
     }

@@ -71,7 +71,8 @@ impl ScimTables {
                 ScimRow::Setting
             }
             ScimRecord::User(user) => {
-                let (id, external) = (user.id, user.profile.external_id.clone());
+                let id = user.id;
+                let external = user.profile.external_id.clone();
                 self.remove_user(id);
                 for name in &user.names {
                     self.users_by_name.insert(UserKey::of(name), id);
@@ -82,7 +83,8 @@ impl ScimTables {
                 ScimRow::User(id)
             }
             ScimRecord::Group(group) => {
-                let (id, external) = (group.id, group.external_id.clone());
+                let id = group.id;
+                let external = group.external_id.clone();
                 self.remove_group(id);
                 let key = UserKey::of(&group.display_name);
                 self.absent.remove(&key);

@@ -269,7 +269,8 @@ impl State {
             return CommandResult::NotFound;
         };
         let first = self.next_index(entry);
-        let (id, revision) = (old.id, old.version);
+        let id = old.id;
+        let revision = old.version;
         if owner.is_none() {
             self.set_team(entry, actor, TeamObject::Credential(name.into()), None);
         }
@@ -438,7 +439,9 @@ impl State {
             self.void_requests_with_credential(entry, owner);
         }
         // Record no digest of the row, because it would be a digest of the secret value.
-        let (target, before, after) = (owner.unwrap_or(SHARED), None, None);
+        let target = owner.unwrap_or(SHARED);
+        let before = None;
+        let after = None;
         let (old, new) = match self.credentials.get(&id) {
             Some(_) => (revision.saturating_sub(1), revision),
             None => (revision, 0),
@@ -460,7 +463,9 @@ impl State {
         revision: u64,
         fields: &BeforeAndAfter,
     ) {
-        let (target, before, after) = ("vault", None, None);
+        let target = "vault";
+        let before = None;
+        let after = None;
         self.described_change(
             entry,
             fields,

@@ -212,7 +212,8 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
     for name in put.upstream.passed() {
         too_large("passed header", name.len(), limits::HEADER_BYTES)?;
     }
-    let (upstream, certificate) = (&put.upstream, put.upstream.client_certificate());
+    let upstream = &put.upstream;
+    let certificate = put.upstream.client_certificate();
     check_distinct(upstream.options(), |one, other| discriminant(one) == discriminant(other))?;
     too_large("client certificate", certificate.map_or(0, str::len), limits::NAME_BYTES)?;
     let ca_bytes = put.upstream.ca().map_or(0, str::len);
@@ -222,7 +223,8 @@ fn check(put: &ServerPut) -> Result<(), Rejection> {
     for network in networks {
         too_large("network", network.len(), limits::NAME_BYTES)?;
     }
-    let (url, headers) = (upstream.url().unwrap_or_default(), upstream.headers());
+    let url = upstream.url().unwrap_or_default();
+    let headers = upstream.headers();
     too_large("url", url.len(), limits::URL_BYTES)?;
     too_large("headers", headers.len(), limits::HEADERS)?;
     for text in headers.iter().flat_map(|(name, value)| [name, value]) {
@@ -244,7 +246,8 @@ fn check_distinct<T>(options: &[T], is_alike: impl Fn(&T, &T) -> bool) -> Result
 
 fn check_stdio(stdio: StdioDefinition<'_>) -> Result<(), Rejection> {
     let StdioDefinition { command, environment, writes, options } = stdio;
-    let (network, reads) = (stdio.network(), stdio.reads());
+    let network = stdio.network();
+    let reads = stdio.reads();
     check_distinct(options, |one, other| match one {
         StdioOption::Opened(_) => one == other,
         StdioOption::HomePerUser

@@ -55,7 +55,8 @@ impl ToolTables {
 
     /// Stores a tool's variants, or removes the row if they are empty.
     pub(crate) fn insert_variants(&mut self, variants: ToolVariants) -> ToolRow {
-        let (server, name) = (variants.server, variants.name.clone());
+        let server = variants.server;
+        let name = variants.name.clone();
         let all = self.variants.get_or_default(server);
         if variants.is_empty() {
             all.remove(&name);
@@ -332,7 +333,8 @@ impl State {
         put: ServerPut,
         on_change: OnChange,
     ) -> CommandStepResult {
-        let (server, actor) = (put.server, put.actor.clone());
+        let server = put.server;
+        let actor = put.actor.clone();
         let result = applied(self.server_put(entry, put))?;
         let inventory = self.inventory(server);
         if inventory.on_change != on_change {
@@ -363,7 +365,8 @@ impl State {
         caller: Option<&ListCaller>,
         scope: Option<ListScope>,
     ) -> CommandStepResult {
-        let (server, first) = (listing.server, self.next_index(entry));
+        let server = listing.server;
+        let first = self.next_index(entry);
         self.server(&server).ok_or(CommandResult::NotFound)?;
         within("tools", listing.tools.len(), limits::TOOLS)?;
         for (name, definition) in &listing.tools {
@@ -532,8 +535,8 @@ impl State {
                 let mut pins = self.pins(server, name.clone(), entry.t);
                 let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
                 pins.accept(&hash);
-                let (target, fields) =
-                    (text::server(&server), (old, describe::digest(Some(&hash))));
+                let target = text::server(&server);
+                let fields = (old, describe::digest(Some(&hash)));
                 let event = AdminEvent {
                     actor,
                     action: AdminAction::ToolsAccept,
@@ -553,13 +556,15 @@ impl State {
         entry: &mut Entry,
         variants: ToolVariants,
     ) -> CommandStepResult {
-        let (server, first) = (variants.server, self.next_index(entry));
+        let server = variants.server;
+        let first = self.next_index(entry);
         let tool = self.tool(server, &variants.name).cloned();
         let tool = tool.ok_or(CommandResult::NotFound)?;
         let all = || variants.accepted.iter().chain(&variants.waiting);
         within("definitions", all().map(text_bytes).sum(), limits::TOOLS_BYTES)?;
         let hashes: Vec<_> = all().map(|one| one.hash).collect();
-        let (name, before) = (tool.name.clone(), tool.accepted.as_ref().map(|one| one.hash));
+        let name = tool.name.clone();
+        let before = tool.accepted.as_ref().map(|one| one.hash);
         self.pins_put(entry, ToolPins { tool, variants }, None);
         for hash in hashes {
             self.record_definition(entry, server, &name, before, hash);
@@ -573,7 +578,8 @@ impl State {
         inventory: Inventory,
         tools: Vec<Tool>,
     ) -> CommandStepResult {
-        let (server, first) = (inventory.server, self.next_index(entry));
+        let server = inventory.server;
+        let first = self.next_index(entry);
         self.server(&server).ok_or(CommandResult::NotFound)?;
         within("tools", tools.len(), limits::TOOLS)?;
         within(
@@ -639,7 +645,8 @@ impl State {
         pins.trim();
         self.record_newly_accepted(entry, &pins);
         let ToolPins { tool, variants } = pins;
-        let (server, name) = (tool.server, tool.name.clone());
+        let server = tool.server;
+        let name = tool.name.clone();
         let before = self.tool(server, &name).and_then(|old| old.accepted.as_ref());
         let before = before.map(|accepted| accepted.hash);
         self.variants_put(entry, variants);

@@ -85,7 +85,8 @@ impl State {
         for put in credentials {
             self.credential_put(entry, put);
         }
-        let (target, fields) = (text::server(&server), (old, self.connector_fields(&server)));
+        let target = text::server(&server);
+        let fields = (old, self.connector_fields(&server));
         let event =
             AdminEvent { actor, action: AdminAction::OAuthConnect, target: &target, name: &name };
         Ok(self.described_record(entry, event, &fields))

@@ -65,7 +65,8 @@ impl State {
             describe::single("hashes", count.to_string())
         };
         let fields = (count(&self.accepted_hashes(server)), count(&hashes));
-        let (first, target) = (self.next_index(entry), text::server(&server));
+        let first = self.next_index(entry);
+        let target = text::server(&server);
         let event =
             AdminEvent { actor, action: AdminAction::ToolsPin, target: &target, name: &name };
         self.described_record(entry, event, &fields);

@@ -179,13 +179,15 @@ impl Sighting<'_> {
     }
 
     fn reports_like(&self, version: &SoftwareEntry) -> bool {
-        let (new, old) = (&self.report.software, &version.software);
+        let new = &self.report.software;
+        let old = &version.software;
         new.reported_name == old.reported_name && new.reported_version == old.reported_version
     }
 
     /// Whether this repeats a current version without its package, or without its reported texts.
     fn is_part_of(&self, version: &SoftwareEntry) -> bool {
-        let (new, old) = (&self.report.software, &version.software);
+        let new = &self.report.software;
+        let old = &version.software;
         let is_nameless = new.reported_name.is_none() && new.reported_version.is_none();
         let is_partial = if self.reports_like(version) {
             self.lacks_package_of(version)

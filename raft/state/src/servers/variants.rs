@@ -55,12 +55,14 @@ impl ToolPins {
         caller: Option<&ListCaller>,
         trust: ListTrust,
     ) {
-        let (Self { tool, variants }, hash) = (&mut *self, listed.hash);
+        let Self { tool, variants } = &mut *self;
+        let hash = listed.hash;
         let digest = caller.map(|caller| caller_digest(&caller.account));
         let previous = digest.and_then(|digest| variants.listed_to(digest).copied());
         let previous = previous.or_else(|| Some(tool.offered.as_ref()?.hash));
         let is_listed = |one: &mut Definition| one.hash == hash;
-        let (main, offered) = (tool.accepted.take_if(is_listed), tool.offered.take_if(is_listed));
+        let main = tool.accepted.take_if(is_listed);
+        let offered = tool.offered.take_if(is_listed);
         let is_main = tool.accepted.is_none();
         let is_common = offered.is_some() || caller.is_none_or(|one| !one.is_known_to_server);
         let accepted = main.or_else(|| take_from(&mut variants.accepted, &hash));
@@ -76,7 +78,8 @@ impl ToolPins {
         }
         let Self { tool, variants } = &mut *self;
         if is_accepted && (is_main || caller.is_none() || is_common && trust == ListTrust::Always) {
-            let (former, offered) = (tool.accepted.replace(definition), tool.offered.take());
+            let former = tool.accepted.replace(definition);
+            let offered = tool.offered.take();
             if trust != ListTrust::Always {
                 variants.accepted.extend(former);
                 variants.waiting.extend(offered);

@@ -91,7 +91,8 @@ impl State {
         let Some(mut grant) = self.grant(&id).cloned() else {
             return CommandResult::NotFound;
         };
-        let (user, server) = (grant.owner.clone().unwrap_or_default(), grant.server);
+        let user = grant.owner.clone().unwrap_or_default();
+        let server = grant.server;
         grant.policy = self.standing_policy(&user, server).map(String::from);
         grant.options.retain(|option| !matches!(option, GrantOption::Requested(_)));
         grant.revision = grant.revision.saturating_add(1);

@@ -67,7 +67,8 @@ impl State {
         entry: &mut Entry,
         put: AssertedSignIn,
     ) -> CommandStepResult {
-        let (id, rules) = (put.code.id, put.terms.tokens.rules);
+        let id = put.code.id;
+        let rules = put.terms.tokens.rules;
         let key_bytes = put.key.as_ref().map_or(0, String::len);
         within("key", key_bytes, limits::NAME_BYTES)?;
         within("user", put.code.owner.len(), limits::NAME_BYTES)?;

@@ -136,7 +136,8 @@ impl State {
     /// whole cluster unless they are limited to other servers.
     #[must_use]
     pub fn may_decide_at(&self, user: &str, server: ServerId) -> bool {
-        let (servers, team) = (self.role_servers(user), self.team_of_server(server));
+        let servers = self.role_servers(user);
+        let team = self.team_of_server(server);
         let is_named = || self.server(&server).is_some_and(|it| servers.contains(&it.name));
         (self.has_permission(user, None, Permission::Approve) && (servers.is_empty() || is_named()))
             || (team.is_some() && self.has_permission(user, team, Permission::Approve))
@@ -250,7 +251,8 @@ impl State {
         if !is_from_sso {
             self.forget_removal(entry, RemovedAccess::Role(UserKey::of(&staff.user).into()));
         }
-        let (user, role) = (staff.user.clone(), staff.role);
+        let user = staff.user.clone();
+        let role = staff.role;
         self.register_user(entry, &user, None);
         let old = self.role_fields(&user);
         entry.touch(Row::Tools(self.tools.insert_staff(staff)));

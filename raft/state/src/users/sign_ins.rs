@@ -195,7 +195,8 @@ impl State {
         new_grant: GrantId,
         terms: SignInTerms,
     ) -> Result<(), CommandResult> {
-        let (id, proof) = (code.id, code.proof);
+        let id = code.id;
+        let proof = code.proof;
         let grant =
             self.sso_user_grant(entry, &code.owner, code.server, new_grant, Some(terms.policy))?;
         self.remove_code(entry, id);
@@ -292,7 +293,8 @@ impl State {
             return Err(CommandResult::Stale);
         }
         let grant = self.grant(&sign_in.grant).ok_or(CommandResult::NotFound)?;
-        let (owner, server) = (grant.owner.clone().unwrap_or_default(), grant.server);
+        let owner = grant.owner.clone().unwrap_or_default();
+        let server = grant.server;
         self.sso_user_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
         if sign_in.tokens.len() >= limits::TOKEN_PAIRS {
             sign_in.tokens.remove(0);

@@ -73,7 +73,8 @@ impl State {
     }
 
     fn sso_users_of_key(&self, owner: &str) -> impl Iterator<Item = &SsoUser> {
-        let (key, is_keyed) = (UserKey::of(owner), self.version() >= USER_KEYS);
+        let key = UserKey::of(owner);
+        let is_keyed = self.version() >= USER_KEYS;
         let from = self.oauth.sso_users.range((key.clone(), String::new())..);
         from.take_while(move |(found, _)| is_keyed && found.0 == key).map(|(_, sso_user)| sso_user)
     }
@@ -109,7 +110,8 @@ impl State {
         within("rules", text.len(), self.limit(Bound::SsoRulesBytes).max)?;
         let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
         let old = self.sign_in_rules();
-        let (before, after) = (old.map(|old| digest(&old.text)), Some(digest(&text)));
+        let before = old.map(|old| digest(&old.text));
+        let after = Some(digest(&text));
         let changed = before != after;
         let revision = old.map_or(0, |old| old.revision).saturating_add(changed.into());
         if changed {

@@ -115,7 +115,8 @@ impl AccessRules {
 
 impl State {
     pub(super) fn replace_rules(&mut self, entry: &mut Entry, rules: SignInRules) {
-        let (old, revision) = (self.oauth.access.take(), rules.revision);
+        let old = self.oauth.access.take();
+        let revision = rules.revision;
         self.oauth.set_rules(rules);
         let new = self.oauth.access.as_ref().filter(|it| it.has_groups_claim());
         let has_new_source = new

@@ -58,7 +58,9 @@ pub(super) fn keep(log: &Path, from: u64, until: u64) -> io::Result<()> {
     if tiles.is_empty() {
         return Ok(());
     }
-    let (mut rows, mut leaves, mut sizes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut leaves = Vec::new();
+    let mut sizes = Vec::new();
     for record in Records::open(log, tiles.start * TILE)? {
         let (index, record) = record.map_err(io::Error::other)?;
         if index >= tiles.end * TILE {
@@ -128,7 +130,8 @@ fn read_row(file: &File, at: u64) -> io::Result<(u64, Vec<Hash>)> {
 
 /// The height and index of each subtree, when a tile is split after `before` records.
 fn parts(before: u64) -> Vec<(u32, u64)> {
-    let (mut parts, mut at) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut at = 0;
     for height in (0..TILE_HEIGHT).rev() {
         if before >> height & 1 == 1 {
             parts.push((height, at >> height));

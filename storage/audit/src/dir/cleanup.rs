@@ -25,7 +25,8 @@ const ALL_NOTES: i64 = 48 * HOUR;
 pub fn thin_checkpoints(dir: &Path, now: Micros, go_on: impl Fn() -> bool) -> io::Result<u64> {
     let folder = log_dir(dir).join(CHECKPOINTS);
     let old = i64::try_from(now.0 / 1_000_000).unwrap_or(i64::MAX) - ALL_NOTES;
-    let (mut removed, mut kept) = (0, BTreeMap::new());
+    let mut removed = 0;
+    let mut kept = BTreeMap::new();
     let entries = match fs::read_dir(&folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         entries => entries?,

@@ -74,7 +74,8 @@ impl PartialRecords {
     pub fn open(dir: &Path, size: u64) -> Result<Self, VerifyFailure> {
         let folder = folder_of(dir);
         let open = |name| open_file(&folder.join(name)).map_err(|error| unreadable(name, &error));
-        let (records, proof) = (open(RECORDS)?, open(PROOF)?);
+        let records = open(RECORDS)?;
+        let proof = open(PROOF)?;
         let total = records.metadata().map_or(0, |file| file.len());
         Ok(Self {
             records: BufReader::with_capacity(READ_BYTES, records),
@@ -219,7 +220,8 @@ fn verify_records(
         let stop = incomplete(&named(CHECKPOINT), Check::NoQuorum);
         return Err(crate::verify::explain_missing_key(trust, stop));
     }
-    let (size, root) = (own.size(), own.root());
+    let size = own.size();
+    let root = own.root();
     report.covered = CheckpointCoverage::To { size, root };
     if options.seen.is_some() {
         let why = "a partial export has no frames, so --seen needs the whole log";

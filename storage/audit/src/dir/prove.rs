@@ -87,7 +87,8 @@ pub fn prove(dir: impl Into<LogFolder>, wanted: &RecordToProve) -> Result<Proof,
 pub fn prove_consistency(dir: &Path, known: Option<&Path>) -> Result<ConsistencyProof, ProveError> {
     let (note, new) = newest(dir)?;
     let Some(known) = known else {
-        let (old, hashes) = (0, Vec::new());
+        let old = 0;
+        let hashes = Vec::new();
         return Ok(ConsistencyProof { old, hashes, note });
     };
     let (_, old) = read_checkpoint(known)?;

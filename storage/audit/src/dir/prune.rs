@@ -97,12 +97,15 @@ fn stands(dir: &LogFolder, size: u64) -> Result<(), ProveError> {
 }
 
 pub(super) fn edge_by_tiles(dir: impl Into<LogFolder>, size: u64) -> io::Result<TreeEdge> {
-    let (mut tiles, mut levels, mut left) = (Tiles::of(dir), TreeEdge::new(), size);
+    let mut tiles = Tiles::of(dir);
+    let mut levels = TreeEdge::new();
+    let mut left = size;
     for level in 0.. {
         if left == 0 {
             break;
         }
-        let (tile, width) = (left / TILE, usize::try_from(left % TILE).unwrap_or(0));
+        let tile = left / TILE;
+        let width = usize::try_from(left % TILE).unwrap_or(0);
         let hashes = match width {
             0 => Vec::new(),
             _ => tiles.first_of(level, tile, width)?.to_vec(),
@@ -149,10 +152,12 @@ pub fn prune(
 /// Writes the level-0 hashes that must outlive a segment's records.
 fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     boundary_hashes::keep(log, segment, next)?;
-    let (first, last) = (segment / TILE, next / TILE);
+    let first = segment / TILE;
+    let last = next / TILE;
     // Retain the whole tile in which the segment begins: its earlier seals can no longer be found.
     if !segment.is_multiple_of(TILE) && first < last {
-        let (level, index) = (0, first);
+        let level = 0;
+        let index = first;
         let whole = log.join(TileName { level, index }.path());
         write(&whole, &leaves(log, first)?, TileDurability::Synced)?;
         remove_parts(&whole)?;
@@ -160,7 +165,8 @@ fn keep_edges(log: &Path, segment: u64, next: u64) -> io::Result<()> {
     if !next.is_multiple_of(TILE) {
         let mut edge = leaves(log, last)?;
         edge.truncate(usize::try_from(next % TILE).unwrap_or(TILE_HASHES));
-        let (level, index) = (0, last);
+        let level = 0;
+        let index = last;
         write_part(log, TileName { level, index }, &edge)?;
     }
     Ok(())
@@ -211,7 +217,8 @@ pub(super) fn signed_origin(
 fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, VerifyFailure> {
     let name = note_name(size);
     let bytes = read_note(&log.join(CHECKPOINTS).join(&name))?;
-    let (file, size) = (format!("{CHECKPOINTS}/{name}"), Some(size));
+    let file = format!("{CHECKPOINTS}/{name}");
+    let size = Some(size);
     NoteFile { file, size, bytes }.open_own(trust)
 }
 
@@ -224,7 +231,8 @@ pub(super) fn compare(
     (origin, tree): (Option<&str>, Option<&Tree>),
     (kept, own): (Vec<VerifiedCheckpoint>, Vec<u64>),
 ) -> Result<Option<TileFault>, VerifyFailure> {
-    let (mut tiles, mut fault) = (Tiles::of(log), None);
+    let mut tiles = Tiles::of(log);
+    let mut fault = None;
     let own = own.into_iter().map(|size| open_own(log, trust, size));
     for note in kept.into_iter().map(Ok).chain(own) {
         let note = note?;

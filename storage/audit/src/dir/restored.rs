@@ -28,7 +28,8 @@ pub(super) fn explain(dir: &Path, options: &VerifyOptions, report: &mut Report) 
 fn advice(dir: &Path, options: &VerifyOptions) -> Option<String> {
     let (_, first) = Records::open(dir, 0).ok()?.next()?.ok()?;
     let genesis = RecordView::parse(&first).ok()?.genesis?;
-    let (new, prior) = (genesis.origin.decode(), genesis.prior?.decode());
+    let new = genesis.origin.decode();
+    let prior = genesis.prior?.decode();
     let old = prior.lines().next()?;
     let (trust, _) = read_trust(dir, &log_dir(dir), options).ok()?;
     let known = options.known.as_ref();

@@ -58,7 +58,8 @@ fn by_order(folder: &Path, is_before: impl Fn(u64) -> io::Result<bool>) -> io::R
 
 /// The partition point of `0..count`: the length of the prefix for which `holds` is true.
 pub(super) fn partition(count: u64, holds: impl Fn(u64) -> io::Result<bool>) -> io::Result<u64> {
-    let (mut low, mut high) = (0, count);
+    let mut low = 0;
+    let mut high = count;
     while low < high {
         let middle = u64::midpoint(low, high);
         if holds(middle)? {
@@ -89,7 +90,8 @@ pub(super) fn last_before(
     let Some(first) = header_at(file, 0)?.filter(&is_before) else {
         return Ok(None);
     };
-    let (mut found, mut after) = ((0, first), file.metadata()?.len());
+    let mut found = (0, first);
+    let mut after = file.metadata()?.len();
     while after - found.0 > 2 * FRAME_BYTES_MAX as u64 {
         let middle = u64::midpoint(found.0, after);
         match next_beginning(file, middle)? {

@@ -57,7 +57,8 @@ impl Tiles {
 
     /// The root of the `index`th subtree of 2^`height` records.
     fn part(&mut self, height: u32, index: u64) -> io::Result<Hash> {
-        let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
+        let level = height / TILE_HEIGHT;
+        let above = height % TILE_HEIGHT;
         // For pruned records, only the boundary hashes remain.
         if level == 0
             && let Ok(root) = boundary_hashes::part(&self.log, height, index)
@@ -65,7 +66,8 @@ impl Tiles {
             return Ok(root);
         }
         let first = index << above;
-        let (tile, at) = (first / TILE_HASHES as u64, first % TILE_HASHES as u64);
+        let tile = first / TILE_HASHES as u64;
+        let at = first % TILE_HASHES as u64;
         let at = usize::try_from(at).unwrap_or(usize::MAX);
         let hashes = self.first_of(level, tile, at.saturating_add(1 << above))?;
         let root = hashes.get(at..).and_then(perfect_root);
@@ -102,7 +104,8 @@ impl Tiles {
 
 /// The tiles above level 0 whose last record is one of these.
 pub fn full_tiles(dir: &Path, records: &Range<u64>) -> io::Result<Vec<(TileName, Vec<Hash>)>> {
-    let (mut tiles, mut full) = (Tiles::of(dir), Vec::new());
+    let mut tiles = Tiles::of(dir);
+    let mut full = Vec::new();
     for level in 1..u64::BITS / TILE_HEIGHT - 1 {
         let height = TILE_HEIGHT * (level + 1);
         for index in records.start >> height..records.end >> height {
@@ -115,7 +118,8 @@ pub fn full_tiles(dir: &Path, records: &Range<u64>) -> io::Result<Vec<(TileName,
 
 /// Stores the tree's `edge` after `size` records, where the log's tiles lack those hashes.
 pub fn keep_edge(dir: &Path, size: u64, edge: &[Vec<Hash>]) -> io::Result<()> {
-    let (log, mut index) = (log_dir(dir), size);
+    let log = log_dir(dir);
+    let mut index = size;
     for (level, hashes) in (0..).zip(edge) {
         index /= TILE_HASHES as u64;
         let name = TileName { level, index };

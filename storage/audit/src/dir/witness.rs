@@ -181,7 +181,8 @@ pub fn cosign(
     if request.old != size {
         return Err(WitnessError::Behind { kept: size });
     }
-    let (old, now) = (known.as_ref(), (new.size, new.root));
+    let old = known.as_ref();
+    let now = (new.size, new.root);
     let goes_on = match old.map(|old| (old.size, old.root)) {
         Some(old) => is_consistent(old, now, &request.hashes),
         None => request.hashes.is_empty(),

@@ -32,7 +32,8 @@ impl GapRoots {
     /// The next record is left out.
     pub fn omit(&mut self, leaf: Hash) {
         self.next += 1;
-        let (mut height, mut root) = (0, leaf);
+        let mut height = 0;
+        let mut root = leaf;
         while height < self.next.trailing_zeros()
             && let Some((_, left)) = self.roots.pop_if(|(left, _)| *left == height)
         {
@@ -65,7 +66,8 @@ mod tests {
         // The last record, the seal, is always exported.
         for chosen in (1_u64 << (SIZE - 1))..(1 << SIZE) {
             let pruned = u64::from(chosen.trailing_zeros()).saturating_sub(1);
-            let (mut gaps, mut rebuilt) = (GapRoots::after(&tree_of(pruned)), Tree::new());
+            let mut gaps = GapRoots::after(&tree_of(pruned));
+            let mut rebuilt = Tree::new();
             for index in pruned..SIZE {
                 if (chosen >> index) & 1 == 0 {
                     gaps.omit(leaf(index));

@@ -43,7 +43,8 @@ pub fn first_needed_file(dir: &Path, from: u64, size: u64) -> io::Result<Option<
             return Ok(None);
         };
         if let Some(payload) = reference_in(&record) {
-            let (file, record) = (payload.file.min(from), expected);
+            let file = payload.file.min(from);
+            let record = expected;
             return Ok(Some(NeededFile { file, record }));
         }
         // A file that began before `from` takes no payload after this long.
@@ -52,7 +53,8 @@ pub fn first_needed_file(dir: &Path, from: u64, size: u64) -> io::Result<Option<
             break;
         }
     }
-    let (file, record) = (from, from);
+    let file = from;
+    let record = from;
     Ok((from <= size).then_some(NeededFile { file, record }))
 }
 

@@ -16,7 +16,8 @@ pub fn root_of(leaf: Hash, index: u64, size: u64, hashes: &[Hash]) -> Option<Has
 /// Whether this proof shows that the tree `new` extends `old`. RFC 9162, section 2.1.4.2.
 #[must_use]
 pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> bool {
-    let ((old_size, old_root), (new_size, new_root)) = (old, new);
+    let (old_size, old_root) = old;
+    let (new_size, new_root) = new;
     if old_size == 0 || old_size > new_size {
         return false;
     }
@@ -32,7 +33,8 @@ pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> boo
         return false;
     };
     let height = old_size.trailing_zeros();
-    let (node, last) = ((old_size - 1) >> height, (new_size - 1) >> height);
+    let node = (old_size - 1) >> height;
+    let last = (new_size - 1) >> height;
     climb(part, node, last, rest) == Some((old_root, new_root))
 }
 
@@ -40,7 +42,8 @@ pub fn is_consistent(old: (u64, Hash), new: (u64, Hash), hashes: &[Hash]) -> boo
 /// that level's last index. Returns the root of the tree that ends with the subtree, and the root
 /// of the whole tree.
 fn climb(part: Hash, mut node: u64, mut last: u64, hashes: &[Hash]) -> Option<(Hash, Hash)> {
-    let (mut before, mut root) = (part, part);
+    let mut before = part;
+    let mut root = part;
     for hash in hashes {
         if last == 0 {
             return None;
@@ -79,7 +82,8 @@ impl SubtreeRoots {
         let mut whole = 0..size;
         while whole.end - whole.start > 1 {
             let middle = whole.start + split(whole.end - whole.start);
-            let (left, right) = (whole.start..middle, middle..whole.end);
+            let left = whole.start..middle;
+            let right = middle..whole.end;
             let (inside, beside) = if index < middle { (left, right) } else { (right, left) };
             parts.push(beside);
             whole = inside;

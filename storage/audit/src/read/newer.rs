@@ -160,7 +160,8 @@ impl<'a> RecordCursor<'a> {
     /// Skips any JSON value without white space, whose strings are escaped as in records.
     fn any_value(&mut self) -> Option<()> {
         // A bit stack of the open containers, innermost in the lowest bit: 1 is an object.
-        let (mut objects, mut depth) = (0_u32, 0);
+        let mut objects = 0_u32;
+        let mut depth = 0;
         loop {
             let is_object = self.rest.starts_with('{');
             if is_object || self.rest.starts_with('[') {

@@ -33,7 +33,8 @@ pub(super) fn read<'a>(
 
 fn reference(c: &mut RecordCursor<'_>) -> Option<PayloadRef> {
     c.token("{\"file\":")?;
-    let (file, at) = (c.value_integer()?, c.integer("at").ok()?);
+    let file = c.value_integer()?;
+    let at = c.integer("at").ok()?;
     let bytes = c.small("bytes").ok()?;
     // Verifiers accept any string as a hash. Unless it is 32 hex digits, it matches no ciphertext.
     let mut hash = [0; 16];

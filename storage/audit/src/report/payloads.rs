@@ -114,7 +114,8 @@ impl DamagedPayloads {
 
 impl fmt::Display for DamagedPayloads {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (first, last) = (self.first_record, self.last_record);
+        let first = self.first_record;
+        let last = self.last_record;
         write!(f, "{}: ", self.path())?;
         match self.count {
             1 => write!(f, "record {first}")?,

@@ -183,7 +183,8 @@ pub(super) fn places(at: u64, rows: &[[&[u8]; 3]]) -> impl Iterator<Item = (u64,
     // Skip the kind and the first index. Each entry follows its 4-byte length.
     let mut next = at + HEADER_BYTES as u64 + 9;
     rows.iter().map(move |row| {
-        let (begin, length) = (next + 4, row_bytes(row) as u64);
+        let begin = next + 4;
+        let length = row_bytes(row) as u64;
         next = begin + length;
         (begin, length)
     })

@@ -29,7 +29,8 @@ pub(super) fn write(database: &Path, stamp: &[u8]) -> Result<(), EngineError> {
     let Ok(stamp) = stamp.try_into() else {
         return check_format(stamp);
     };
-    let (path, temporary) = (database.join(NAME), database.join("FORMAT.new"));
+    let path = database.join(NAME);
+    let temporary = database.join("FORMAT.new");
     let write = || {
         let mut file = File::create(&temporary)?;
         file.write_all(format!("{}\n", u32::from_be_bytes(stamp)).as_bytes())?;

@@ -51,7 +51,9 @@ impl Rocks {
         let Some(mark) = pending.mark.take() else {
             return Ok(0);
         };
-        let (family, mut batch, mut key) = (self.family(STATE), WriteBatch::default(), Vec::new());
+        let family = self.family(STATE);
+        let mut batch = WriteBatch::default();
+        let mut key = Vec::new();
         batch.put_cf(&family, [MARK], mark);
         // The memtable inserts ascending keys faster.
         let mut rows = Vec::from_iter(pending.rows.drain());

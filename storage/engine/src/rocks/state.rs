@@ -30,7 +30,8 @@ pub(super) struct RocksStateView<'a> {
 
 impl<'a> RocksStateView<'a> {
     pub(super) fn new(rocks: &'a Rocks) -> Result<Self, EngineError> {
-        let (snapshot, family) = (rocks.db.snapshot(), rocks.family(STATE));
+        let snapshot = rocks.db.snapshot();
+        let family = rocks.family(STATE);
         let mark = snapshot.get_cf(&family, [MARK]);
         let mark = mark.map_err(|source| store("read the state", source))?;
         Ok(Self { snapshot, family, applied: mark.as_deref().map(read_mark).transpose()? })
@@ -57,7 +58,8 @@ impl StateView for RocksStateView<'_> {
         // A one-time scan must not evict hot data from the block cache.
         options.fill_cache(false);
         let mode = IteratorMode::From(&from, Direction::Forward);
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for row in self.snapshot.iterator_cf_opt(&self.family, options, mode) {
             let (key, value) = row.map_err(|source| store("read the state", source))?;
             bytes += key.len() + value.len();

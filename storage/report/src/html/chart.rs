@@ -123,7 +123,8 @@ pub(super) fn timeline(out: &mut dyn Write, timeline: &Timeline) -> io::Result<(
     )?;
     for (at, t, calls) in timeline.bars() {
         write!(out, "<g><title>{}: {}</title>", time::short(t), calls.sentence(),)?;
-        let (x, mut y) = (at * 10 + 1, WIDE);
+        let x = at * 10 + 1;
+        let mut y = WIDE;
         for (class, number) in parts(calls) {
             let height = part(number, most);
             y = y.saturating_sub(height);

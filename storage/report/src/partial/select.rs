@@ -29,8 +29,10 @@ fn describe(
     wanted: &EvidenceQuery,
     subject: &EvidenceSubject,
 ) -> Result<PartialSelection, ExportError> {
-    let (mut grant, mut user) = (wanted.grant.clone(), wanted.user.clone());
-    let (directory, grants) = (&subject.directory, subject.grants.clone());
+    let mut grant = wanted.grant.clone();
+    let mut user = wanted.user.clone();
+    let directory = &subject.directory;
+    let grants = subject.grants.clone();
     if grants.is_empty() {
         return Err(ExportError::Unknown { grant, user });
     }

@@ -48,7 +48,9 @@ impl<'s> PartialPlan<'s> {
         options: &VerifyOptions,
     ) -> io::Result<Self> {
         let size = source.signed();
-        let (mut referred, mut before, mut prune) = (BTreeSet::new(), BTreeMap::new(), None);
+        let mut referred = BTreeSet::new();
+        let mut before = BTreeMap::new();
+        let mut prune = None;
         each(dir, source.first_record..size, |LogRecord { index, bytes, .. }| {
             let Some((text, view)) = parse(bytes) else {
                 return Ok(());
@@ -182,7 +184,8 @@ pub(crate) fn checkpoint_of(
     source: &Report,
     options: &VerifyOptions,
 ) -> io::Result<String> {
-    let (log, size) = (dir::log_dir(dir), source.signed());
+    let log = dir::log_dir(dir);
+    let size = source.signed();
     // The numbered file comes first, because witnesses' signatures are added to it.
     let own = [log.join(CHECKPOINTS).join(note_name(size)), log.join(CHECKPOINT)];
     let files = own.into_iter().chain(options.known.clone());

@@ -62,7 +62,8 @@ pub fn regex(data: &[u8]) {
     }
     // Earlier searches must not affect the result.
     for regex in &regexes {
-        let (short, other) = (regex.is_match(text), regex.is_match(&long));
+        let short = regex.is_match(text);
+        let other = regex.is_match(&long);
         assert_eq!((regex.is_match(text), regex.is_match(&long)), (short, other), "{pattern:?}");
     }
 }

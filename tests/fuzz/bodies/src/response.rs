@@ -22,9 +22,11 @@ pub fn response(data: &[u8]) {
 
 /// The status and body of each response that has ended.
 fn complete_responses(data: &[u8], piece_bytes: usize) -> Vec<(u16, Vec<u8>)> {
-    let (mut decoder, mut input) = (ResponseDecoder::new(HEAD_BYTES_MAX), BytesMut::new());
+    let mut decoder = ResponseDecoder::new(HEAD_BYTES_MAX);
+    let mut input = BytesMut::new();
     let mut pieces = data.chunks(piece_bytes);
-    let (mut complete, mut open) = (Vec::new(), None::<(u16, Vec<u8>)>);
+    let mut complete = Vec::new();
+    let mut open = None::<(u16, Vec<u8>)>;
     loop {
         let progress = match &mut open {
             None => decoder.head(&mut input, false).map(|head| {

@@ -35,7 +35,8 @@ impl Tiles {
         let name = path.strip_prefix("tile/0/")?;
         let (name, width) = name.split_once(".p/").unwrap_or((name, "256"));
         let digits: String = name.chars().filter(char::is_ascii_digit).collect();
-        let (index, width): (usize, usize) = (digits.parse().ok()?, width.parse().ok()?);
+        let index: usize = digits.parse().ok()?;
+let width: usize = width.parse().ok()?;
         Some(self.leaves.get(index * 256..)?.get(..width)?.concat())
     }
 }
@@ -104,9 +105,11 @@ fn main() -> Result<()> {
     let [log, trust, proof, growth] = &arguments[..] else {
         return Err("usage: tiles LOG TRUST PROOF GROWTH".into());
     };
-    let (log, trust) = (Path::new(log), fs::read_to_string(trust)?);
+    let log = Path::new(log);
+let trust = fs::read_to_string(trust)?;
     let newest = open(&fs::read(log.join("checkpoint"))?, &trust)?;
-    let (size, root) = (newest.size(), *newest.hash());
+    let size = newest.size();
+let root = *newest.hash();
 
     let records = records(log)?;
     let tiles = Tiles {
@@ -129,7 +132,8 @@ fn main() -> Result<()> {
     let (_, rest) = rest.split_once("\nindex ").ok_or("no index")?;
     let (index, rest) = rest.split_once('\n').ok_or("no hashes")?;
     let (hashes_of, note) = hashes(rest)?;
-    let (index, at) = (index.parse()?, open(note.as_bytes(), &trust)?);
+    let index = index.parse()?;
+let at = open(note.as_bytes(), &trust)?;
     let leaf = record_hash(&records[usize::try_from(index)?]);
     check_record(&hashes_of, at.size(), *at.hash(), index, leaf)?;
 

@@ -141,7 +141,8 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
     }
     for _ in 0..CALLS_PER_POLICY {
         // Wrong types must be denied even without the schema. Unknown names need it.
-        let (tool, needs_schema) = (dice.pick(&TOOLS), !has_types || dice.below(4) == 0);
+        let tool = dice.pick(&TOOLS);
+let needs_schema = !has_types || dice.below(4) == 0;
         let call = dice.call(needs_schema);
         let is_copied = cedar_allows(&policies, needs_schema.then_some(&schema), tool, &call)?;
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policies);
@@ -157,7 +158,8 @@ fn imported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
     let copy = import(&text, options).map_err(|error| format!("{text}: {error}"))?;
     let policy = tollbook_policy::load(&copy.policy).map_err(|found| format!("{found:?}"))?;
     for _ in 0..CALLS_PER_POLICY {
-        let (tool, call) = (dice.pick(&TOOLS), dice.call(true));
+        let tool = dice.pick(&TOOLS);
+let call = dice.call(true);
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policy);
         let original = cedar_allows(&policies, None, tool, &call)?;
         counts.add(original, tollbook_allows(&policy, tool, &call)?, &case)?;

@@ -88,7 +88,8 @@ fn steps(path: &str) -> Option<Vec<ArgumentStep>> {
         Some(rest) => rest.to_owned(),
         None => format!(".{path}"),
     };
-    let (mut rest, mut steps) = (path.as_str(), Vec::new());
+    let mut rest = path.as_str();
+    let mut steps = Vec::new();
     while !rest.is_empty() {
         let step;
         (step, rest) = if let Some(quoted) = rest.strip_prefix("[\"") {
@@ -115,7 +116,8 @@ mod tests {
     use super::*;
 
     fn parsed(path: &str, value: &str) -> Result<ArgumentTest, CallsError> {
-        let (path, value) = (path.to_owned(), value.to_owned());
+        let path = path.to_owned();
+        let value = value.to_owned();
         ArgumentTest::new(&ArgumentFilter { path, value })
     }
 

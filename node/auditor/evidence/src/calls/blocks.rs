@@ -117,7 +117,8 @@ impl CallLog {
         let records = evicted.range();
         if !records.is_empty() {
             self = self.starting_at(records.end);
-            let (first, blocks) = (records.start, None);
+            let first = records.start;
+            let blocks = None;
             self.segments.insert(0, BlockedSegment { first, blocks });
             self.archived = Some(ArchivedBlocks::new(Arc::clone(evicted), records));
         }
@@ -171,7 +172,8 @@ impl CallLog {
         &mut self,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> Result<UserDirectory, CallsError> {
-        let (mut users, mut known) = (UserDirectory::default(), HashSet::new());
+        let mut users = UserDirectory::default();
+        let mut known = HashSet::new();
         for at in 0..self.segments.len() {
             if let Some(done) = at.checked_sub(1) {
                 self.release(done);
@@ -196,7 +198,8 @@ impl CallLog {
 
     /// See [`missing::before_record`].
     pub(super) fn missing_history(&self, since: u64) -> Option<String> {
-        let (log, since) = (self.folder.parent()?, Micros(since));
+        let log = self.folder.parent()?;
+        let since = Micros(since);
         match &self.archived {
             Some(archived) => archived.log.missing_history(log, since),
             None => missing::in_log(log, self.first_record(), since),
@@ -280,7 +283,8 @@ impl CallLog {
         let segment = self.open_segment(at)?;
         let block = self.block((at, number));
         let block = block.ok_or_else(|| damaged(segment.first))?;
-        let (header, memory) = (block.header.clone(), block.memory.clone());
+        let header = block.header.clone();
+        let memory = block.memory.clone();
         let store = memory.map(PageStore::Memory);
         let store = store.or_else(|| self.stored(&segment, header.start));
         let frames = SummarisedFrames::File(&segment.file);
@@ -419,7 +423,8 @@ impl SegmentFile {
             .seek(SeekFrom::Start(start.offset))
             .and_then(|_| (&self.file).take(expected).read_to_end(&mut buffer))
             .map_err(|source| unreadable(&self.path, source))?;
-        let (mut builder, mut rest) = (SummaryBuilder::new(self.identity, start), &*buffer);
+        let mut builder = SummaryBuilder::new(self.identity, start);
+        let mut rest = &*buffer;
         while builder.end().offset - start.offset < bytes && self.next != Some(builder.end().index)
         {
             let index = builder.end().index;

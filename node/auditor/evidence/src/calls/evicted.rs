@@ -189,7 +189,8 @@ impl EvictedLog {
     pub fn segment_bytes(&self, segment: u64, range: &Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         for block in self.blocks(&self.range())? {
-            let (start, end) = (block.bytes.start, block.bytes.end);
+            let start = block.bytes.start;
+            let end = block.bytes.end;
             if block.segment == segment && start < range.end && range.start < end {
                 let within = |at: u64| usize::try_from(at.clamp(start, end) - start).unwrap_or(0);
                 let frames = self.read(&block)?;
@@ -320,7 +321,8 @@ impl ArchivedRecords for EvictedSource {
     }
 
     fn index_before(&self, time: Micros) -> io::Result<u64> {
-        let (range, catalog) = (self.range(), self.log.catalog()?);
+        let range = self.range();
+        let catalog = self.log.catalog()?;
         let blocks = catalog.among(&range);
         let earlier = blocks.partition_point(|block| block.times.0 < time.0);
         let block = blocks.get(earlier.saturating_sub(1));

@@ -433,7 +433,8 @@ impl CallRow {
 
     pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {
         let intent: RowIntent = parse(record)?;
-        let (keys, has_more) = (intent.argument_keys, intent.argument_keys_more.is_some());
+        let keys = intent.argument_keys;
+        let has_more = intent.argument_keys_more.is_some();
         let is_empty = intent.tool.is_some() && keys.is_empty() && !has_more;
         let is_cut = has_more || keys.iter().any(|key| key.ends_with('…'));
         Some(Self {

@@ -287,7 +287,8 @@ impl<'f> CallScan<'f> {
             let row = CallRow::of_intent(index, &intent);
             let row = row.ok_or(CallsError::Damaged { record: index })?;
             if self.filter.matches_intent(&row) {
-                let (row, records) = (Box::new(row), vec![(index, intent)]);
+                let row = Box::new(row);
+                let records = vec![(index, intent)];
                 let mut call = FoundCall { row, records };
                 outcome.map_or(Ok(()), |outcome| call.add_outcome(outcome))?;
                 calls.push(call);

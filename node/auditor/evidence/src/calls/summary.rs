@@ -211,7 +211,8 @@ impl<'f> SummaryReader<'f> {
     /// Whether the block still ends with the same frame. By the hash chain, it then has the same
     /// frames throughout.
     pub(super) fn is_current(&self) -> bool {
-        let (end, mut hash) = (self.header.end, [0; 32]);
+        let end = self.header.end;
+        let mut hash = [0; 32];
         end.offset > self.header.start.offset
             && (self.segment).read_at(&mut hash, end.offset.saturating_sub(32)).is_some()
             && end.frame_hash == Some(hash)
@@ -268,7 +269,8 @@ impl<'f> SummaryReader<'f> {
 
     /// The numbers of the calls whose IDs are in a range, ascending.
     pub(super) fn with_ids(&mut self, keys: &RangeInclusive<u128>) -> Option<Vec<usize>> {
-        let (mut low, mut high) = (0, self.header.calls);
+        let mut low = 0;
+        let mut high = self.header.calls;
         while low < high {
             let middle = usize::midpoint(low, high);
             if self.id(middle)?.0 < *keys.start() {

@@ -64,7 +64,8 @@ pub(super) fn values(
                     Some(_) => BTreeSet::new(),
                     None => sample(log, filter, column, progress)?,
                 };
-                let (filter, similar) = (name.to_owned(), similar(value, names));
+                let filter = name.to_owned();
+                let similar = similar(value, names);
                 unknown.push(UnknownValue { filter, value: value.clone(), similar });
             }
         }
@@ -78,7 +79,8 @@ fn sample(
     column: SummaryColumn,
     progress: OnProgress<'_>,
 ) -> Result<BTreeSet<String>, CallsError> {
-    let (mut names, mut left) = (BTreeSet::new(), SAMPLE_BLOCKS);
+    let mut names = BTreeSet::new();
+    let mut left = SAMPLE_BLOCKS;
     for segment in log.segments_of(&filter.indexes(), &filter.times())?.rev() {
         if log.is_archived(segment) {
             left = left.min(ARCHIVED_SAMPLE_BLOCKS);

@@ -148,7 +148,8 @@ impl History {
     fn add_locks(&self, table: &mut AccessTable, t: u64, index: u64) {
         let locks = PlacedLocks::before(self, index);
         for row in &mut table.grants {
-            let (grant, tool) = (&*row.grant_id, None);
+            let grant = &*row.grant_id;
+            let tool = None;
             let fields = self.state(ObjectKind::Grant, grant, index).0.fields();
             let lock =
                 fields.and_then(|fields| locks.stopping(LockSubject { grant, fields, tool }, t));
@@ -279,7 +280,8 @@ impl History {
     ) -> Option<AccessRow> {
         let field = |name| grant.get(name).map(String::from);
         let server_id = field("server").unwrap_or_default();
-        let (mut policy, mut unconfirmed) = (grant.get("policy"), false);
+        let mut policy = grant.get("policy");
+        let mut unconfirmed = false;
         // A name that ends in the grant's ID marks an SSO grant: only the gateway knows the ID
         // early enough to put it there.
         if grant.get("name").is_some_and(|name| name.ends_with(&format!("-{id}"))) {

@@ -69,7 +69,8 @@ impl RecordedSsoRules {
         (user, server): UserAtServer<'_>,
         policy: &str,
     ) -> Vec<GroupFacts<'_>> {
-        let (mut ways, mut earlier) = (Vec::new(), BTreeSet::new());
+        let mut ways = Vec::new();
+        let mut earlier = BTreeSet::new();
         for rule in self.grants.iter().filter(|rule| rule.server == server) {
             let facts = |member_of| GroupFacts { member_of, not_in: earlier.clone() };
             if rule.matches_in_any_group(user) {

@@ -93,7 +93,8 @@ pub fn attach_payloads<E: From<PackageError>>(
 
 /// A filter that selects the exported calls of the period.
 fn filter_of(export: &StagedExport) -> Result<CallFilter, PackageError> {
-    let (report, query) = (export.verification(), export.query());
+    let report = export.verification();
+    let query = export.query();
     let (CheckpointCoverage::To { size, .. }, None) = (report.covered, &report.finding) else {
         return Err(PackageError::NotVerified);
     };

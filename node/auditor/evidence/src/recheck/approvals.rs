@@ -258,7 +258,8 @@ impl ApprovalLedger {
         } else if arguments.is_some_and(|(approved, sent)| approved != sent) {
             fault("was for other arguments".to_owned());
         } else if approvers.count < usize::from(need.ask.approver_count) {
-            let (count, needed) = (approvers.count, need.ask.approver_count);
+            let count = approvers.count;
+            let needed = need.ask.approver_count;
             fault(format!(
                 "had {count} of the {needed} valid approvals that the rule `{rule}` requires"
             ));
@@ -375,10 +376,12 @@ impl TrackedRequest {
         at: (u64, u64),
     ) -> ValidApprovals<'_> {
         let loosely = |name: &str| name.trim().to_lowercase();
-        let (owner, mut doubts) = (loosely(owner.unwrap_or(UNNAMED_CLIENT_USER)), Vec::new());
+        let owner = loosely(owner.unwrap_or(UNNAMED_CLIENT_USER));
+        let mut doubts = Vec::new();
         let mut valid = Vec::new();
         let wait = u64::from(ask.seconds) * 1_000_000;
-        let (mut approvers, mut until) = (BTreeSet::new(), self.asked_at.saturating_add(wait));
+        let mut approvers = BTreeSet::new();
+        let mut until = self.asked_at.saturating_add(wait);
         // A partial export does not show which other users have had a name.
         let users = (!history.is_partial()).then(|| history.users());
         let owner_id = users.and_then(|users| Some(&users.owner_of(grant)?.id));

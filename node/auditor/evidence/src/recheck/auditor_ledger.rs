@@ -57,8 +57,8 @@ impl AuditorLedger {
             _ => "",
         };
         let key = [limit.scope.name(), limit.window.name(), &limit.counter, account].join("\0");
-        let (counter, start) =
-            (self.counters.entry(key).or_default(), window_start(limit.window, intent.t));
+        let counter = self.counters.entry(key).or_default();
+        let start = window_start(limit.window, intent.t);
         if counter.start != start {
             *counter = WindowTotal { start, ..WindowTotal::default() };
         }

@@ -444,7 +444,8 @@ impl<'h> CallChecker<'h> {
     }
 
     fn change(&mut self, change: &RecordedChange) {
-        let (target, index) = (&*change.target, change.index);
+        let target = &*change.target;
+        let index = change.index;
         if change.object == ObjectKind::Lock {
             self.locks.update(self.history, target, index);
         } else if change.action() == AdminAction::MarkRestore {
@@ -522,7 +523,8 @@ impl<'h> CallChecker<'h> {
         }
         let (state, until) = self.history.state(ObjectKind::Grant, id, index);
         let validity = state.fields().and_then(|grant| {
-            let (start, end) = (grant.time("not_before").ok()?, grant.time("expires").ok()?);
+            let start = grant.time("not_before").ok()?;
+            let end = grant.time("expires").ok()?;
             let end = end.into_iter().chain(grant.time("access_until").ok()?).min();
             Some((start.unwrap_or(0), end.unwrap_or(u64::MAX)))
         });
@@ -545,8 +547,8 @@ impl<'h> CallChecker<'h> {
     }
 
     fn coverage(&self, grant: &str) -> QuotaCoverage {
-        let (is_created, from) =
-            (self.history.has_creation_of(grant), self.history.calls_known_from());
+        let is_created = self.history.has_creation_of(grant);
+        let from = self.history.calls_known_from();
         let Some(partial) = self.partial else {
             let own_from = if is_created { 0 } else { from };
             return QuotaCoverage { own_from, all_from: Some(from) };

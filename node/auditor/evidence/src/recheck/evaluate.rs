@@ -258,7 +258,8 @@ impl<'h> CallEvaluator<'h> {
         is_text_missing: bool,
         found: &mut CallFindings,
     ) {
-        let (history, server) = (self.history, &*intent.server);
+        let history = self.history;
+        let server = &*intent.server;
         let tool = intent.tool.as_deref().unwrap_or_default();
         let is_pinned = history.is_pinned(server, index);
         if is_pinned == Some(false) {

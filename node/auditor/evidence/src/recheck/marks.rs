@@ -74,7 +74,8 @@ impl MarkLedger {
             if let Some(resumed) = intent.resumes.as_deref() {
                 self.remove(resumed, &[hash]);
             }
-            let (holder, call) = (holder.map(String::from), (*intent.call).to_owned());
+            let holder = holder.map(String::from);
+            let call = (*intent.call).to_owned();
             self.insert(hash, RecordedMark { holder, call, until });
         }
     }
@@ -129,7 +130,8 @@ impl MarkLedger {
         call: MarkingCall<'_>,
         test: &MarkTest,
     ) -> Result<bool, UncheckedReason> {
-        let (intent, mut is_exact) = (call.intent, !test.is_own || call.holder.is_some());
+        let intent = call.intent;
+        let mut is_exact = !test.is_own || call.holder.is_some();
         let tested = match call.key {
             Some(key) => hashes(key, &test.marks),
             None if self.marks.is_empty() && intent.marks.len() < 2 => Vec::new(),

@@ -102,7 +102,8 @@ impl QuotaLedger {
         }
         let mut earlier = earlier.flatten().unwrap_or_default();
         let mut recorded: Vec<&RecordedAmount<'_>> = intent.reservations.iter().collect();
-        let (mut holds, mut exceeded) = (Vec::new(), Vec::new());
+        let mut holds = Vec::new();
+        let mut exceeded = Vec::new();
         for charge in call.charges {
             let Some(limit) = call.policy.limit(charge.limit) else {
                 continue;
@@ -211,7 +212,8 @@ impl QuotaLedger {
 
     /// Adds a user's counters to those of their new name.
     pub(super) fn rename(&mut self, from: &str, to: &str) {
-        let (from, to) = (user_key(from), user_key(to));
+        let from = user_key(from);
+        let to = user_key(to);
         for prefix in self.of_user.remove(&from).unwrap_or_default() {
             let Some(place) = self.ids.remove(&format!("{prefix}{from}")) else {
                 continue;
@@ -295,11 +297,13 @@ fn check(
     (due, reserved, total): (u64, Option<u64>, u64),
     found: &mut CallFindings,
 ) {
-    let (rule, reserved) = (|| namespace.rule(&limit.rule), reserved.unwrap_or(0));
+    let rule = || namespace.rule(&limit.rule);
+    let reserved = reserved.unwrap_or(0);
     if total > limit.max && !may_exceed {
         found.violates(ViolationKind::Quota, excess(limit, &rule(), total));
     } else if reserved < due {
-        let (rule, unit) = (rule(), unit(limit));
+        let rule = rule();
+        let unit = unit(limit);
         let reason = format!("the limit `{rule}` was charged {reserved} instead of {due}{unit}");
         found.violates(ViolationKind::Quota, reason);
     }
@@ -312,7 +316,9 @@ fn unit(limit: &LimitRow) -> &str {
 
 /// Says that a call has exceeded a limit.
 pub(super) fn excess(limit: &LimitRow, rule: &str, total: u64) -> String {
-    let (max, unit, window) = (limit.max, unit(limit), limit.window.name());
+    let max = limit.max;
+    let unit = unit(limit);
+    let window = limit.window.name();
     let unless = if limit.asks { " without approval" } else { "" };
     format!(
         "the limit `{rule}` allows {max}{unit} per {window}{unless}, and this call made it {total}"

@@ -21,7 +21,8 @@ pub(super) fn read_ahead<'s, T: Send + 's>(
     };
     let (full, batches) = sync_channel(BATCHES_AHEAD);
     scope.spawn(move || {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for item in items {
             bytes += size_of::<T>() + bytes_of(&item);
             batch.push(item);

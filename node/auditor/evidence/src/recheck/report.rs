@@ -443,7 +443,8 @@ impl RecheckReport {
 
 impl fmt::Display for RecheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, log) = (self.word(), &self.verification);
+        let word = self.word();
+        let log = &self.verification;
         let Some(totals) = &self.totals else {
             return write!(
                 f,
@@ -506,12 +507,14 @@ impl fmt::Display for RecheckReport {
         {
             for (reason, of) in reasons {
                 let first = of.first_call.as_ref().map(|call| format!(" (first: {call})"));
-                let (count, first) = (calls(of.calls), first.unwrap_or_default());
+                let count = calls(of.calls);
+                let first = first.unwrap_or_default();
                 writeln!(f, "{label}: {count}{first}: {}", reason.explanation())?;
             }
         }
         if let Some(partial) = &log.partial {
-            let (from, until) = (partial.selection.from, partial.selection.until);
+            let from = partial.selection.from;
+            let until = partial.selection.until;
             for (side, edge) in [("before", from), ("at or after", until)] {
                 if let Some(edge) = edge {
                     writeln!(f, "out of scope: calls {side} {}", rfc_3339(edge.0))?;

@@ -72,7 +72,9 @@ impl SourceCall {
 }
 
 fn fillable_sets(intent: &CheckedIntent<'_>, policy: &PolicyStack) -> Vec<SetDefinition> {
-    let (team, guardrails, policy) = (policy.team(), policy.guardrails(), policy.own());
+    let team = policy.team();
+    let guardrails = policy.guardrails();
+    let policy = policy.own();
     let own = policy.sets().iter().filter(|set| !set.is_shared);
     let stored = |set: &SetDefinition| set.of_team(team);
     match intent.tool.as_deref() {

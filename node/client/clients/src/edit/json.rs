@@ -78,7 +78,9 @@ fn apply(
 ) {
     let last_kept = fields.iter().rposition(|(_, fate)| !matches!(fate, FieldEdit::Goes));
     if last_kept.is_none() {
-        let (start, end, new) = (parent.place.start + 1, parent.place.end - 1, String::new());
+        let start = parent.place.start + 1;
+        let end = parent.place.end - 1;
+        let new = String::new();
         changes.push(TextEdit { start, end, new });
         return;
     }
@@ -199,7 +201,8 @@ pub(super) fn prompts(
     let Some(TreeNode { place, value }) = inputs else {
         let at = root.member(Client::VsCode.servers())?.start;
         let new = format!("\"inputs\": [{}],{}", questions.join(", "), gap(text, at));
-        let (start, end) = (at, at);
+        let start = at;
+        let end = at;
         return Some(TextEdit { start, end, new });
     };
     let TreeValue::List(elements) = value else {
@@ -213,7 +216,8 @@ pub(super) fn prompts(
         }
         None => (place.start + 1, questions.join(", ")),
     };
-    let (start, end) = (at, at);
+    let start = at;
+    let end = at;
     Some(TextEdit { start, end, new })
 }
 
@@ -242,7 +246,8 @@ pub(crate) fn without_prompts(
 
 /// One of VS Code's inputs.
 pub(crate) fn question(server: &str) -> String {
-    let (id, what) = (prompt(server), format!("Tollbook: token for {server}"));
+    let id = prompt(server);
+    let what = format!("Tollbook: token for {server}");
     format!(
         "{{\"type\": \"promptString\", \"id\": {}, \"description\": {}, \"password\": true}}",
         quoted(&id),

@@ -65,7 +65,8 @@ pub(super) fn restore(
     let written =
         |it: &TreeMember<'_>| entry.old_text.get(it.node.place.clone()).unwrap_or_default();
     put(url.node.place.start, url.node.place.end, written(old_url).to_owned());
-    let (start, end) = (token.start, token.node.place.end);
+    let start = token.start;
+    let end = token.node.place.end;
     let headers = entry.old.member(Client::Codex.headers());
     let headers = headers.map(|it| it.node.members()).unwrap_or_default();
     if headers.is_empty() && !is_in_braces(text, root, entry.now) {

@@ -94,7 +94,8 @@ impl ManagedDocument {
         let Some(client) = self.file.hooks_of() else {
             return Vec::new();
         };
-        let (form, hooks) = (self.form(client, true), self.hooks(client.before_event()));
+        let form = self.form(client, true);
+        let hooks = self.hooks(client.before_event());
         hooks.filter_map(|(_, hook)| form.words(hook)?.first().copied()).collect()
     }
 

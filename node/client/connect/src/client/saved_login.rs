@@ -56,8 +56,10 @@ impl SavedLogins {
 
     /// Each scheme, host and port has its own file, so a token is sent only where it came from.
     pub fn token_file(&self, node: &Url) -> PathBuf {
-        let (host, port) = (node.host_str(), node.port_or_known_default());
-        let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
+        let host = node.host_str();
+        let port = node.port_or_known_default();
+        let host = host.unwrap_or_default();
+        let port = port.unwrap_or_default();
         self.0.join(format!("{}_{host}_{port}.token", node.scheme()))
     }
 

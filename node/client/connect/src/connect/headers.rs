@@ -27,7 +27,8 @@ impl Bridge {
         let mut sign_in = self.sign_in.as_ref().filter(|_| method != Method::DELETE);
         let mut outgoing = Outgoing { method, headers, body };
         loop {
-            let (token, now) = (self.token.lock().current(), self.clock.moment());
+            let token = self.token.lock().current();
+            let now = self.clock.moment();
             token.add_to(&mut outgoing.headers, &outgoing.method, &self.target);
             let sent =
                 self.pool.send(&self.target, outgoing.clone(), now.after(SEND_WITHIN)).await?;

@@ -99,7 +99,8 @@ fn managed_rows(asked: &ClientCheckArgs, root: &Path) -> (Vec<ClientCheckRow>, u
         let names = [host(text), host(url.host_str().unwrap_or_default())];
         is_protected(&url) && names.iter().flatten().any(|name| asked.gateway.contains(name))
     };
-    let (mut rows, mut files) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut files = 0;
     for client in managed::selected(&asked.clients) {
         let report = managed::inspect(root, client, asked.target.target(), &is_gateway);
         let client = match client {
@@ -148,7 +149,8 @@ pub(super) fn run(asked: &ClientCheckArgs, form: OutputForm) -> Result<Exit, Des
     };
     let unreadable = rows.iter().filter(|row| row.code == UNREADABLE.0).count();
     let errors = rows.iter().filter(|row| row.severity == Severity::Error).count();
-    let (severe, warnings) = (errors - unreadable, rows.len() - errors);
+    let severe = errors - unreadable;
+    let warnings = rows.len() - errors;
     note(&format!(
         "{} checked, {}, {}",
         plural(files - unreadable, "file"),
@@ -336,7 +338,8 @@ fn dangerous_tools(package: &str) -> Option<String> {
     });
     let by_class = Vec::from_iter(by_class);
     (!by_class.is_empty()).then(|| {
-        let (title, name) = (&entry.title, &entry.name);
+        let title = &entry.title;
+        let name = &entry.name;
         format!(
             "{title} has tools of the classes {}; see `tollbook policy library {name}`",
             by_class.join(", ")

@@ -141,7 +141,8 @@ pub(super) fn run(asked: &ManagedConfigArgs, output: Output) -> Result<Exit, Des
 
 /// Says what is left to do.
 fn explain(asked: &ManagedConfigArgs, options: &ManagedOptions<'_>, clients: &[HookClient]) {
-    let (system, is_pilot) = (options.target.system, options.target.stage == RolloutStage::Pilot);
+    let system = options.target.system;
+    let is_pilot = options.target.stage == RolloutStage::Pilot;
     let owner = if system == System::Windows { "the administrators" } else { "root" };
     let users = if options.sign_in {
         format!(

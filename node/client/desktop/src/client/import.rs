@@ -95,7 +95,8 @@ pub(super) fn run(
         if asked.apply { (client, servers?) } else { (None, servers.unwrap_or_default()) };
     let gateways = hosts(&servers);
     let mut gateway = client.map(|client| ImportTarget { client, servers });
-    let (mut rows, mut exit) = (Vec::new(), Exit::Done);
+    let mut rows = Vec::new();
+    let mut exit = Exit::Done;
     for (kind, path) in found.files {
         match one(asked, (kind, &path), &gateways, gateway.as_mut(), &mut rows) {
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
@@ -130,7 +131,8 @@ fn report_backups(backups: &[(Kind, PathBuf)], gateways: &[String], mut exit: Ex
             Ok(secrets) => {
                 for secret in secrets {
                     let entry = secret.entry.map(|it| format!(", `{}`", harmless(&it)));
-                    let (line, entry) = (secret.line, entry.unwrap_or_default());
+                    let line = secret.line;
+                    let entry = entry.unwrap_or_default();
                     warn(&format!("`{file}`, line {line}{entry}: {}", secret.message));
                     if exit == Exit::Done {
                         exit = Exit::Negative;
@@ -190,8 +192,8 @@ fn one(
     let mut import = read(kind, text, &gateways).map_err(broken)?;
     let file = harmless(&path.to_string_lossy());
     report(&import, &file, rows);
-    let (has_plaintext_secret, unread) =
-        (import.has_plaintext_secret(), import.unread(locate::is_server_list(path)));
+    let has_plaintext_secret = import.has_plaintext_secret();
+    let unread = import.unread(locate::is_server_list(path));
     match unread {
         Some(error) if !has_plaintext_secret => return Err(broken(error)),
         Some(error) => warn(&format!("`{file}`, {error}")),
@@ -386,7 +388,8 @@ impl ImportTarget {
         };
         let made: GrantMade = self.client.send(Method::POST, &["grants"], &new)?;
         let server = token_name(asked, server);
-        let (file, folder) = (token_file(server), home().join(TOKENS));
+        let file = token_file(server);
+        let folder = home().join(TOKENS);
         create_private_folder(&folder)
             .map_err(|source| CommandFailure::unwritable(&folder, source))?;
         write_atomically(&file, format!("{}\n", made.token).as_bytes(), 0o600)?;
@@ -426,7 +429,8 @@ impl ImportTarget {
 
 /// A URL without its credential placeholders, whose names depend on the user who added the server.
 fn bare(url: &str) -> String {
-    let (mut bare, mut rest) = (String::new(), url);
+    let mut bare = String::new();
+    let mut rest = url;
     while let Some((before, behind)) = rest.split_once('{') {
         bare.push_str(before);
         rest = behind.split_once('}').map_or("", |(_, after)| after);

@@ -43,7 +43,8 @@ impl LocatedFiles {
 /// The backups of a file, which may itself be gone. A folder for backups that cannot be listed is
 /// among them, so that reading it reports an error.
 fn backups((kind, file): &(Kind, PathBuf)) -> Vec<(Kind, PathBuf)> {
-    let (mut found, own) = (Vec::new(), file.with_file_name(""));
+    let mut found = Vec::new();
+    let own = file.with_file_name("");
     for folder in backup_folders(file).iter().chain([&own]) {
         match std::fs::read_dir(Path::new(".").join(folder)) {
             Ok(entries) => {
@@ -76,14 +77,16 @@ pub(super) fn found(named: &[PathBuf]) -> Result<LocatedFiles, DesktopFailure> {
         let files: Result<_, DesktopFailure> = named.iter().map(of).collect();
         return files.map(LocatedFiles::of);
     }
-    let (home, here) = (home(), std::env::current_dir().unwrap_or_default());
+    let home = home();
+    let here = std::env::current_dir().unwrap_or_default();
     let variable = |name: &str| {
         let value = std::env::var_os(name).filter(|value| !value.is_empty());
         value.map(PathBuf::from)
     };
     let app_data = variable("APPDATA");
     let repository = here.ancestors().find(|folder| folder.join(".git").exists());
-    let (mut all, mut seen) = (Vec::new(), HashSet::new());
+    let mut all = Vec::new();
+    let mut seen = HashSet::new();
     for project in [Some(&*here), repository].into_iter().flatten() {
         let folders =
             Folders { system: System::HERE, home: &home, app_data: app_data.as_deref(), project };
@@ -153,7 +156,8 @@ pub(super) fn below(
     top: &Path,
     by_content: fn(&Path) -> Option<Kind>,
 ) -> Result<LocatedFiles, DesktopFailure> {
-    let (mut all, mut waiting) = (LocatedFiles::default(), vec![(top.to_owned(), 0)]);
+    let mut all = LocatedFiles::default();
+    let mut waiting = vec![(top.to_owned(), 0)];
     while let Some((dir, depth)) = waiting.pop() {
         let failed = |source| CommandFailure::unreadable(&dir, source);
         for entry in std::fs::read_dir(&dir).map_err(failed)? {

@@ -67,8 +67,8 @@ pub(super) fn inspect(
     let is_installed = root == Path::new(System::HERE.managed_root());
     let mut protected = BTreeSet::new();
     for file in ManagedFile::of(client, target.stage) {
-        let (own, sources) =
-            (root.join(file.path(target.system)), sources(root, *file, target.system));
+        let own = root.join(file.path(target.system));
+        let sources = sources(root, *file, target.system);
         report.files += sources.len();
         for source in &sources {
             protected.extend(source.ancestors().take_while(|it| *it != root).map(Path::to_owned));

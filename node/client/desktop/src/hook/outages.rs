@@ -57,7 +57,8 @@ impl OutageFiles {
         options.read(true).write(true).create(true).truncate(false);
         let mut reported = options.open(self.path("reported")?).ok()?;
         reported.try_lock().ok()?;
-        let (total, mut before) = (fs::metadata(calls).ok()?.len(), [0; 8]);
+        let total = fs::metadata(calls).ok()?.len();
+        let mut before = [0; 8];
         let before = reported.read_exact(&mut before).map_or(0, |()| u64::from_le_bytes(before));
         // The list is shorter if its user has deleted it.
         let count = total.checked_sub(before).unwrap_or(total);

@@ -197,7 +197,8 @@ impl HookRelay<'_> {
     fn must_sign_in(&self, why: &str) -> RelayFailure {
         let executable = env::current_exe().unwrap_or_else(|_| "tollbook".into());
         let ca_file = self.asked.ca_file.as_deref().map(|file| file.to_string_lossy());
-        let (executable, gateway) = (executable.to_string_lossy(), &self.asked.gateway);
+        let executable = executable.to_string_lossy();
+        let gateway = &self.asked.gateway;
         let command = sign_in_command(System::HERE, &executable, gateway, ca_file.as_deref());
         RelayFailure::Unauthenticated(format!("{why}; run `{command}` in a terminal"))
     }
@@ -227,7 +228,9 @@ impl HookRelay<'_> {
         phase: HookPhase,
         response: &Response<Bytes>,
     ) -> Result<HookDecision, RelayFailure> {
-        let (client, status, body) = (self.asked.client, response.status(), response.body());
+        let client = self.asked.client;
+        let status = response.status();
+        let body = response.body();
         if status == StatusCode::OK && body.trim_ascii() == PASS.as_bytes() {
             return Ok(HookDecision::Pass);
         }

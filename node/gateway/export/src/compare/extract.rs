@@ -76,7 +76,8 @@ fn in_text(text: &str, quoting: usize) -> Vec<CopiedEvent> {
 
 /// Searches each JSON value that begins with one of `starts`, and skips the text between them.
 fn in_embedded_json(mut text: &str, starts: &[char], quoting: usize) -> Vec<CopiedEvent> {
-    let (mut found, mut false_starts) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut false_starts = 0;
     while let Some(json) = text.find(starts).and_then(|at| text.get(at..))
         && false_starts < FALSE_STARTS_MAX
     {
@@ -151,7 +152,8 @@ fn event<'v>(fields: impl Iterator<Item = (&'v str, &'v Value)> + Clone) -> Opti
         let named = fields.clone().filter(move |(name, _)| is_field(name, field));
         named.map(|(_, value)| unboxed(value))
     });
-    let (record, log) = (record.find_map(Value::as_str)?, log.find_map(Value::as_str)?);
+    let record = record.find_map(Value::as_str)?;
+    let log = log.find_map(Value::as_str)?;
     // Some SIEMs export integers as strings or as floating-point numbers.
     let index = index.find_map(|value| {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -52,8 +52,10 @@ pub(super) fn write(event: &FlatEvent<'_>, out: &mut Vec<u8>) {
         }
         Some(_) | None => name.to_owned(),
     };
-    let (title, severity) = (class.replace([':', '_'], " "), 2 + 4 * u8::from(event.is_warning()));
-    let (millis, index) = (event.time.0 / 1000, event.index);
+    let title = class.replace([':', '_'], " ");
+    let severity = 2 + 4 * u8::from(event.is_warning());
+    let millis = event.time.0 / 1000;
+    let index = event.index;
     let mut line = format!(
         "CEF:0|Tollbook|Tollbook|{VERSION}|{class}|{title}|{severity}|rt={millis} \
          externalId={index}"

@@ -178,7 +178,8 @@ impl<'a> FlatEvent<'a> {
     }
 
     pub(super) fn write_json(&self, out: &mut Vec<u8>) {
-        let (time, index) = (iso_time(self.time), self.index.to_string());
+        let time = iso_time(self.time);
+        let index = self.index.to_string();
         let head = [r#"{"time":""#, &time, r#"","event":""#, self.name, r#"","index":"#, &index];
         head.iter().for_each(|part| out.extend(part.as_bytes()));
         for (name, value) in &self.fields {

@@ -43,7 +43,8 @@ pub(super) fn write(
     body: &mut Vec<u8>,
 ) {
     // A node's name has only letters, digits, `.`, `-` and `_`.
-    let (host, format) = (&encoding.node, encoding.format.name());
+    let host = &encoding.node;
+    let format = encoding.format.name();
     match encoding.framing {
         EventFraming::Lines => {
             body.extend(event);
@@ -56,7 +57,8 @@ pub(super) fn write(
             body.extend(event);
         }
         EventFraming::Splunk => {
-            let (seconds, micros) = (time.0 / 1_000_000, time.0 % 1_000_000);
+            let seconds = time.0 / 1_000_000;
+            let micros = time.0 % 1_000_000;
             let head = format!(
                 "{{\"time\":{seconds}.{micros:06},\"host\":\"{host}\",\"source\":\"tollbook\",\
                  \"sourcetype\":\"tollbook:{format}\",\"event\":"

@@ -28,7 +28,8 @@ pub(super) fn of(event: &FlatEvent<'_>) -> Value {
         .iter()
         .filter_map(|(name, json)| Some(((*name).to_owned(), serde_json::from_str(json).ok()?)));
     let mut fields = UnmappedFields(fields.collect());
-    let (log, call) = (fields.take("log"), fields.take("call_id"));
+    let log = fields.take("log");
+    let call = fields.take("call_id");
     let ((class, class_name), (activity, activity_name), mut object) = match event.name {
         "call" | "call_result" | "rejected_request" | "tool_list" => {
             api_activity(event, &mut fields)
@@ -88,7 +89,8 @@ fn api_activity<'a>(event: &FlatEvent<'a>, fields: &mut UnmappedFields) -> OcsfP
     let operation = [fields.take("method"), fields.take("tool")];
     let operation: Vec<&str> = operation.iter().filter_map(Value::as_str).collect();
     let operation = if operation.is_empty() { method.to_owned() } else { operation.join(" ") };
-    let (is_denied, grant) = (event.is_warning(), fields.take("grant_id"));
+    let is_denied = event.is_warning();
+    let grant = fields.take("grant_id");
     let (status, status_name) = match event.text("outcome") {
         Some("ok") => (1, "Success"),
         None if !is_denied => (1, "Success"),

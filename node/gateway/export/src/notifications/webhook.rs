@@ -43,7 +43,8 @@ impl Webhook<'_> {
         credential: &[u8],
         notification: &Notification,
     ) -> Result<(), DeliveryError> {
-        let (body, mut headers) = (self.body(notification).to_string(), HeaderMap::new());
+        let body = self.body(notification).to_string();
+        let mut headers = HeaderMap::new();
         let url = if self.settings.kind == DestinationKind::Webhook {
             let name = format!("{} {} {}", self.log, kind_name(notification), notification.key);
             let id = digest::digest(&digest::SHA256, name.as_bytes());
@@ -76,7 +77,8 @@ impl Webhook<'_> {
         let confirmation = notification.confirmation_link.as_deref();
         let mut links = vec![(OPEN_CONSOLE, &*link)];
         links.extend(confirmation.map(|url| (OPEN_CONFIRMATION, url)));
-        let (title, fields) = (notification.title, &notification.fields);
+        let title = notification.title;
+        let fields = &notification.fields;
         let lines =
             fields.iter().map(|(name, value)| format!("{}: {value}", name.replace('_', " ")));
         if self.settings.kind == DestinationKind::Slack {
@@ -154,7 +156,8 @@ mod tests {
     #[test]
     fn the_signature_is_that_of_the_reference_libraries() {
         let key = signing_key(b"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
+        let body = r#"{"test": 2432232314}"#;
         assert_eq!(
             sign(&key, id, "1614265330", body),
             "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="

@@ -193,13 +193,16 @@ fn shared_attributes(call: &TracedCall) -> [(&'static str, Option<OtlpValue<'_>>
 /// Appends the call's spans, each followed by a comma.
 fn write_spans(call: &TracedCall, names: &SpanNames, out: &mut Vec<u8>) -> serde_json::Result<()> {
     let text = |text: Option<_>| text.map(OtlpValue::Text);
-    let (server, tool) = (names.servers.get(&call.server), call.tool.as_deref());
+    let server = names.servers.get(&call.server);
+    let tool = call.tool.as_deref();
     let name = tool.map_or_else(|| call.method.clone(), |tool| [&call.method, tool].join(" "));
-    let (call_id, mut buffer) = (Uuid::from_bytes(call.call.0), Uuid::encode_buffer());
+    let call_id = Uuid::from_bytes(call.call.0);
+    let mut buffer = Uuid::encode_buffer();
     // The second half of a call ID is unique, and never zero.
     let (_, id) = call_id.as_u64_pair();
     let [own_id, upstream_id] = [id, id ^ (1 << 62)].map(|id| hex(&id.to_be_bytes()));
-    let (trace_id, parent) = (hex(&call.context.trace), call.context.parent);
+    let trace_id = hex(&call.context.trace);
+    let parent = call.context.parent;
     let parent = parent.map(|id| hex(&id));
     let client = call.client.map(|ip| ip.to_string());
     let shared = shared_attributes(call);

@@ -96,7 +96,9 @@ impl AggregateClient {
         let Some(own) = call.session() else {
             return Ok(());
         };
-        let (sessions, grant, now) = (&self.gateway.sessions, self.whole.id, call.received());
+        let sessions = &self.gateway.sessions;
+        let grant = self.whole.id;
+        let now = call.received();
         if sessions.hold(grant, own).is_deleted.load(Ordering::Relaxed) {
             return Err(Refusal::SessionUnknown);
         }
@@ -194,7 +196,8 @@ impl AggregateClient {
     /// Builds the call for a message that is certain to be rejected, without opening an upstream
     /// session.
     pub(super) async fn unopened(&self, part: GrantPart, text: &str) -> Result<Rewritten, Refusal> {
-        let (facts, message) = (self.facts(&self.headers, self.era()), (text.to_owned(), None));
+        let facts = self.facts(&self.headers, self.era());
+        let message = (text.to_owned(), None);
         let mut call = read::rewritten(&self.gateway, &part.grant, facts, message).await?;
         call.unsendable = Some(Box::new(Refusal::Stale));
         call.hello.clone_from(&self.hello);

@@ -46,7 +46,9 @@ pub(super) async fn initialize(
     client: &AggregateClient,
     message: &Message,
 ) -> Result<Reply, Refusal> {
-    let (gateway, whole, params) = (&client.gateway, &client.whole, stored_params(message)?);
+    let gateway = &client.gateway;
+    let whole = &client.whole;
+    let params = stored_params(message)?;
     let asked = message.initialize_version().and_then(|name| Version::of(&name));
     let version = asked.filter(|it| it.era() == Era::Legacy).unwrap_or(Version::V2025_11_25).name();
     let described = describe(client).await?;
@@ -103,8 +105,8 @@ pub(super) async fn discover(client: &AggregateClient) -> Result<Reply, Refusal>
             text: "Bad Request: some of these servers need a session; send `initialize`",
         });
     }
-    let (versions, described) =
-        (json!(MODERN_VERSIONS.map(Version::name)), describe(client).await?);
+    let versions = json!(MODERN_VERSIONS.map(Version::name));
+    let described = describe(client).await?;
     let meta = json!({"io.modelcontextprotocol/serverInfo": own_info()});
     Ok(client
         .result(&format!(r#""supportedVersions":{versions},"_meta":{meta},{described}"#), Some(0)))
@@ -125,8 +127,8 @@ pub(super) async fn set_level(
 /// The JSON fields `capabilities` and `instructions`.
 async fn describe(client: &AggregateClient) -> Result<String, Refusal> {
     let parts = client.check_active()?;
-    let (capabilities, instructions) =
-        (capabilities(client, &parts).await, instructions(client, &parts).await);
+    let capabilities = capabilities(client, &parts).await;
+    let instructions = instructions(client, &parts).await;
     let instructions =
         (!instructions.is_empty()).then(|| format!(r#","instructions":{}"#, quoted(&instructions)));
     Ok(format!(r#""capabilities":{capabilities}{}"#, instructions.unwrap_or_default()))

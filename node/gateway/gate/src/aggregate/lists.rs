@@ -78,7 +78,8 @@ pub(super) async fn merged(
     for (key, _) in lists.iter().flatten().flatten() {
         *times.entry(key).or_default() += 1;
     }
-    let (mut all, mut bytes) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut bytes = 0;
     for (part, entries) in parts.iter().zip(&lists) {
         let size: usize = entries.iter().flatten().map(|(_, json)| json.len()).sum();
         if entries.is_none() || bytes + size > client.gateway.limits.reply_bytes {
@@ -140,9 +141,11 @@ async fn fetch_all(
     list: MergedList,
     parts: &[GrantPart],
 ) -> Vec<Option<ListEntries>> {
-    let (gateway, now) = (&client.gateway, client.gateway.clock.moment());
+    let gateway = &client.gateway;
+    let now = client.gateway.clock.moment();
     let each = parts.iter().map(|part| async move {
-        let (catalog, key) = (&gateway.sessions.catalog, (part.grant.id, list.method));
+        let catalog = &gateway.sessions.catalog;
+        let key = (part.grant.id, list.method);
         if list.is_offered(client, part) == Some(false) {
             return Some(Vec::new());
         }
@@ -152,8 +155,9 @@ async fn fetch_all(
             return None;
         }
         // Spawned, so that the call runs to its outcome even if the wait times out.
-        let (place, own, part) =
-            (gateway.take_slot_for(&client.whole)?, client.clone(), part.clone());
+        let place = gateway.take_slot_for(&client.whole)?;
+        let own = client.clone();
+        let part = part.clone();
         let fetched = async move {
             let entries = Box::pin(fetch(&own, list, &part)).await;
             let names =
@@ -174,8 +178,11 @@ async fn fetch(
     list: MergedList,
     part: &GrantPart,
 ) -> Option<ListEntries> {
-    let (mut params, mut entries, mut bytes) = (json!({}), Vec::new(), 0);
-    let (mut cursors, mut seen) = (FollowedCursors::default(), HashSet::new());
+    let mut params = json!({});
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let mut cursors = FollowedCursors::default();
+    let mut seen = HashSet::new();
     for _ in 0..PAGES_MAX {
         // A server that rejects an empty cursor meant it as the end.
         let may_be_end = params.get("cursor").is_some_and(|cursor| cursor == "");

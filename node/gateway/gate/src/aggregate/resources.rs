@@ -172,7 +172,8 @@ pub(super) async fn owner_of_task(
     parts: &[GrantPart],
     task: &str,
 ) -> Result<GrantPart, Refusal> {
-    let (replica, task) = (&client.gateway.replica, Handle::of(task));
+    let replica = &client.gateway.replica;
+    let task = Handle::of(task);
     let find = || {
         replica.read(|state| {
             only(parts.iter().filter(|it| state.owns_handle(&it.grant.id, &task))).cloned()

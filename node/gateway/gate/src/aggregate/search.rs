@@ -82,7 +82,8 @@ fn brief(tool: &ShownTool) -> String {
 
 /// The definitions of the first `limit` tools, as far as the size budget allows.
 fn fitting<'t>(found: impl Iterator<Item = &'t ShownTool>, limit: usize) -> Vec<String> {
-    let (mut tools, mut bytes) = (Vec::new(), 0);
+    let mut tools = Vec::new();
+    let mut bytes = 0;
     for tool in found.take(limit) {
         let definition = brief(tool);
         bytes += definition.len();

@@ -107,7 +107,8 @@ pub(super) async fn prepare(
     mut body: RewrittenBody,
     mut headers: Cow<'_, HeaderMap>,
 ) -> Result<(Call, PartRelay), Refusal> {
-    let (mut relay, mut era) = (PartRelay::new(client, part), client.era());
+    let mut relay = PartRelay::new(client, part);
+    let mut era = client.era();
     let mut session = client.session.clone();
     if era == Era::Modern && !speaks_modern(client, part).await {
         let (text, bridged) = for_older_server(&client.gateway, body.into_text())?;
@@ -115,7 +116,8 @@ pub(super) async fn prepare(
         (session, era) = (Some(shared_session(client, part)), Era::Legacy);
         set_version(&mut headers, None);
     }
-    let (mut upstream, mut unsendable) = (None, None);
+    let mut upstream = None;
+    let mut unsendable = None;
     let mut merged = None;
     if let Some(session) = session {
         let now = client.gateway.clock.moment();
@@ -232,7 +234,8 @@ pub(super) async fn ask(
     if let Some(params) = params.as_object_mut().filter(|_| client.era() == Era::Modern) {
         params.insert("_meta".to_owned(), own_meta());
     }
-    let (body, headers) = (own_request(method, &params.to_string()), own_headers(client, method));
+    let body = own_request(method, &params.to_string());
+    let headers = own_headers(client, method);
     let (call, relay) = prepare(client, part, body.into(), Cow::Owned(headers)).await?;
     let (mut answer, _pending) = ResponseSender::pair();
     let reply = (client.steps)(&client.gateway, &part.grant, call, &mut answer).await;
@@ -246,15 +249,16 @@ async fn pass(
     (method, body): (&'static str, String),
     opened: Option<&OpenedSession>,
 ) -> Result<Reply, Refusal> {
-    let (gateway, mut headers) = (&client.gateway, Cow::Owned(own_headers(client, method)));
+    let gateway = &client.gateway;
+    let mut headers = Cow::Owned(own_headers(client, method));
     set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
     let message = (body, opened.and_then(|it| it.session.clone()));
     let mut call =
         read::rewritten(gateway, grant, client.facts(&headers, Era::Legacy), message).await?;
     call.keeps_status = method == "ping";
     gateway.health.check_quorum()?;
-    let (grant, (mut answer, _pending)) =
-        (grants::refresh(&gateway.replica, grant)?, ResponseSender::pair());
+    let grant = grants::refresh(&gateway.replica, grant)?;
+    let (mut answer, _pending) = ResponseSender::pair();
     Box::pin(forward::pass(gateway, &grant, call, &mut answer)).await
 }
 
@@ -353,7 +357,8 @@ pub(super) fn known_session(
     client: &AggregateClient,
     part: &GrantPart,
 ) -> Option<Arc<ClientSession>> {
-    let (gateway, grant) = (&client.gateway, client.whole.id);
+    let gateway = &client.gateway;
+    let grant = client.whole.id;
     match client.era() {
         Era::Legacy => client.session.clone(),
         Era::Modern => {
@@ -365,7 +370,8 @@ pub(super) fn known_session(
 /// The session with older servers. A grant's clients share it unless they pass different headers.
 fn shared_session(client: &AggregateClient, part: &GrantPart) -> Arc<ClientSession> {
     let id = shared_id(client, part);
-    let (all, now) = (&client.gateway.sessions.merged, client.gateway.clock.moment());
+    let all = &client.gateway.sessions.merged;
+    let now = client.gateway.clock.moment();
     all.find(client.whole.id, &id, now).unwrap_or_else(|| {
         let protocol = SHARED_VERSION.name().to_owned();
         let greeting =
@@ -386,7 +392,8 @@ fn for_older_server(
         message.map_err(|refused| Refusal::Malformed(refused.malformed))
     };
     let message: Message = read(body)?;
-    let (id, text) = (own_id(), message.json().text());
+    let id = own_id();
+    let text = message.json().text();
     let mut edits = JsonEdits::of(text);
     edits.change(&["id"], |_| id.clone());
     let is_of_era = |key: &str| key.strip_prefix(META).is_some_and(|name| name != "clientInfo");
@@ -420,7 +427,8 @@ pub(super) fn get(
     all.remove(CONTENT_TYPE);
     all.insert(ACCEPT, EVENTS);
     all.extend(last_event.map(|id| (LAST_EVENT_ID, id)));
-    let (facts, session) = (client.facts(all, Era::Legacy), opened.session.clone());
+    let facts = client.facts(all, Era::Legacy);
+    let session = opened.session.clone();
     let mut call =
         read::bodiless(&client.gateway, &server.part.grant, facts, (&Method::GET, session))?;
     call.hello.clone_from(&client.hello);
@@ -441,13 +449,15 @@ pub(super) async fn listen(
     if server.part.grant.is_locked(&client.gateway.replica, None) {
         return;
     }
-    let (clock, _opening) = (client.gateway.clock, server.opening_stream.lock().await);
+    let clock = client.gateway.clock;
+    let _opening = server.opening_stream.lock().await;
     if !server.stream.lock().begin(clock.moment()) {
         return;
     }
     let mut relay = PartRelay::new(client, &server.part);
     relay.sessions = Some((Arc::clone(session), Arc::clone(server)));
-    let (own, call) = (Arc::clone(server), get(client, server, None));
+    let own = Arc::clone(server);
+    let call = get(client, server, None);
     let session = Arc::clone(session);
     let ended = move |may_reopen| {
         own.is_in_doubt.fetch_or(may_reopen, Ordering::Relaxed);
@@ -472,13 +482,15 @@ pub(super) async fn join(
     merged: MergedStream,
     ended: impl FnOnce(bool) + Send + 'static,
 ) -> bool {
-    let (gateway, grant, steps) = (Arc::clone(&client.gateway), grant.clone(), client.steps);
+    let gateway = Arc::clone(&client.gateway);
+    let grant = grant.clone();
+    let steps = client.steps;
     let Some(place) = gateway.take_slot_for(&grant) else {
         ended(true);
         return false;
     };
-    let ((mut answer, pending), (opened, has_opened)) =
-        (ResponseSender::pair(), tokio::sync::oneshot::channel());
+    let (mut answer, pending) = ResponseSender::pair();
+    let (opened, has_opened) = tokio::sync::oneshot::channel();
     relay.merged = Some(merged.clone());
     answer.filter = Some(Box::new(relay));
     let served = async move {
@@ -521,7 +533,8 @@ pub(super) async fn join(
 /// Ends the server sessions whose client has gone. Nothing is sent for a revoked grant.
 pub(super) async fn end_all(gateway: &Arc<Gateway>) {
     let end = |server: Arc<ServerSession>| async move {
-        let (headers, session) = (HeaderMap::new(), server.opened.get()?.session.clone());
+        let headers = HeaderMap::new();
+        let session = server.opened.get()?.session.clone();
         let grant = grants::refresh(&gateway.replica, &server.part.grant).ok()?;
         let facts = RequestFacts {
             headers: &headers,

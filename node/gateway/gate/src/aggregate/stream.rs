@@ -102,7 +102,8 @@ pub(super) async fn listen(
     answer: &mut ResponseSender,
 ) -> Result<Reply, Refusal> {
     check_unlocked(client)?;
-    let (parts, (stream, events)) = (client.check_active()?, new_stream());
+    let parts = client.check_active()?;
+    let (stream, events) = new_stream();
     let _ends = stream.ended.clone().drop_guard();
     let wanted = LISTS.into_iter().filter(|(key, _)| message.subscribes_to(key));
     let mut honoured: Map<String, Value> =
@@ -138,7 +139,8 @@ async fn subscriptions(
     parts: &[GrantPart],
     message: &Message,
 ) -> BTreeMap<String, PartSubscription> {
-    let (allowing, mut all) = (client.allowing(parts, LISTEN).await, BTreeMap::new());
+    let allowing = client.allowing(parts, LISTEN).await;
+    let mut all = BTreeMap::new();
     for key in ["resourceSubscriptions", "taskIds"] {
         let named = message.params().and_then(|params| params.get("notifications")?.get(key));
         let named = named.into_iter().flat_map(|it| it.elements()).filter_map(|it| it.as_str());
@@ -218,7 +220,8 @@ async fn follow(
     wanted: &[&str],
     answer: &ResponseSender,
 ) {
-    let (gateway, _ends) = (&client.gateway, stream.ended.clone().drop_guard());
+    let gateway = &client.gateway;
+    let _ends = stream.ended.clone().drop_guard();
     let pass = async |bytes| {
         tokio::time::timeout(gateway.deadlines().body, answer.chunk(bytes)).await == Ok(true)
     };

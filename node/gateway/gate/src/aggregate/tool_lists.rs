@@ -236,7 +236,8 @@ fn stored(surveyed: PolledToolList) -> ServerList {
         text: ToolText::new(tool.definition.text().to_owned()),
         name: tool.name,
     });
-    let (tools, mut by_hash): (Vec<_>, HashMap<_, _>) = (tools.collect(), HashMap::new());
+    let tools: Vec<_> = tools.collect();
+    let mut by_hash: HashMap<_, _> = HashMap::new();
     for (at, tool) in tools.iter().enumerate() {
         by_hash.entry(name_hash(&tool.name)).and_modify(|it| *it = None).or_insert(Some(at));
     }

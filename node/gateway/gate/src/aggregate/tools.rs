@@ -34,7 +34,8 @@ const ANY_AGE: Duration = Duration::from_hours(24);
 /// The merged list. The search endpoint has its two tools, and those that a host needs for MCP
 /// Apps.
 pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<Reply, Refusal> {
-    let (gateway, parts) = (&client.gateway, client.check_active()?);
+    let gateway = &client.gateway;
+    let parts = client.check_active()?;
     if message
         .params()
         .and_then(|it| it.get("cursor"))
@@ -97,7 +98,8 @@ fn listed(
 }
 
 fn connect_tool(part: &GrantPart) -> (String, String) {
-    let (name, prefix) = (shown_name(&part.prefix, CONNECT), &part.prefix);
+    let name = shown_name(&part.prefix, CONNECT);
+    let prefix = &part.prefix;
     let description = format!(
         "The tools of {prefix} appear once an account is connected. Call this to get the link for \
          the user."
@@ -219,7 +221,8 @@ async fn mirror_arguments(
 
 /// Handles the placeholder tool. `None` if the server has a tool of that name, or needs no account.
 async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
-    let (prefix, era) = (&part.prefix, client.era());
+    let prefix = &part.prefix;
+    let era = client.era();
     if let Err(Refusal::NoToken(why)) = forward::get_credentials(&client.gateway, &part.grant).await
     {
         return Some(client.own(|id| reply::tool_error(era, id, &format!("{prefix}: {}", why.0))));

@@ -56,7 +56,8 @@ pub(super) async fn views(
     known: Vec<KnownList>,
     selection: ToolSelection,
 ) -> Result<(Vec<ServerView>, Vec<(GrantPart, &'static str)>), Refusal> {
-    let (mut lists, mut left_out) = (Vec::new(), Vec::new());
+    let mut lists = Vec::new();
+    let mut left_out = Vec::new();
     for (part, known) in parts.into_iter().zip(known) {
         let active_policy = client.gateway.policies.active_policy(&part.grant).await;
         match (active_policy, known.list) {
@@ -101,7 +102,8 @@ fn accepted<'l>(
     policy: &PolicyStack,
     list: &'l ServerList,
 ) -> Vec<AcceptedTool<'l>> {
-    let (server, grant): (_, GrantId) = (part.grant.server, part.grant.id);
+    let server: _ = part.grant.server;
+    let grant: GrantId = part.grant.id;
     let shown = list.tools.iter().enumerate().filter(|(_, tool)| policy.shows(&tool.name));
     // A newer list than the cached one may have changed a tool.
     let shown = shown.filter(|(_, tool)| !state.pin_for(server, &tool.name, &grant).0.is_held());

@@ -475,7 +475,8 @@ fn broken(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
 }
 
 fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i32, &str)) -> Reply {
-    let (id, (code, text)) = (asker.id.as_ref(), said);
+    let id = asker.id.as_ref();
+    let (code, text) = said;
     let shown = trouble.shown_status().filter(|_| asker.era == Era::Modern);
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);
     let retry_after_s = trouble.retry_after_s();

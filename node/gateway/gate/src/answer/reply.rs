@@ -432,7 +432,8 @@ mod tests {
         let body = pending.response().await.expect("it has begun").into_body();
         assert_eq!(body.size_hint().exact(), Some(9));
 
-        let ((mut answer, pending), began) = (ResponseSender::pair(), Instant::now());
+        let (mut answer, pending) = ResponseSender::pair();
+        let began = Instant::now();
         answer.begin_with_chunk(Reply::empty(StatusCode::OK));
         let mut body = pending.response().await.expect("it has begun").into_body();
         assert_eq!(began.elapsed(), HEAD_WAIT);

@@ -60,7 +60,8 @@ impl CallTiming {
         let Some(timing) = timing else {
             return;
         };
-        let (now, mut steps) = (timing.clock.moment(), timing.steps.lock());
+        let now = timing.clock.moment();
+        let mut steps = timing.steps.lock();
         let took_us = now.micros_since(std::mem::replace(&mut steps.last, now));
         if let Some(duration_us) = steps.durations_us.get_mut(step as usize) {
             *duration_us = Some(duration_us.unwrap_or(0).saturating_add(took_us));
@@ -94,7 +95,8 @@ impl CallTiming {
         }
         let mut description = if is_denied { ";desc=deny" } else { ";desc=allow" };
         let metrics = STEP_NAMES.iter().zip(durations_us).filter_map(|(name, duration_us)| {
-            let (whole, fraction) = (duration_us? / 1_000, duration_us? % 1_000);
+            let whole = duration_us? / 1_000;
+            let fraction = duration_us? % 1_000;
             Some(format!("{name};dur={whole}.{fraction:03}{}", std::mem::take(&mut description)))
         });
         Some(metrics.collect::<Vec<_>>().join(", "))

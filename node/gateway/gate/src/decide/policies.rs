@@ -241,7 +241,8 @@ impl Policies {
         };
         let mut decided = BatchDecision::new(active_policy.clone(), calls.len());
         for (at, call) in calls.iter().enumerate() {
-            let (tool, rules) = (call.tool(), policy);
+            let tool = call.tool();
+            let rules = policy;
             decided.kept.push(WantedEvidence::by(rules, tool.as_ref()));
             let ruled = match &tool {
                 None => {

@@ -140,7 +140,8 @@ impl CallDecision {
                 ruled
             }
             Verdict::Deny(cause) => {
-                let (mut ruled, policy) = (Self::deny_in(layer, cause), policy.policy(layer));
+                let mut ruled = Self::deny_in(layer, cause);
+                let policy = policy.policy(layer);
                 let pin = pinned.pin();
                 ruled.unrecorded.get_or_insert_default().hint =
                     policy.argument_hint(cause, tool, arguments);

@@ -64,7 +64,8 @@ impl Policies {
             }
             let sets = ruled.value_tests().iter().flat_map(|(_, test)| &*test.sets);
             let lookup = self.keys.lookup(&grant.id, sets)?;
-            let (used, now) = (decided.values.get_or_insert_default(), self.keys.replica.now());
+            let used = decided.values.get_or_insert_default();
+            let now = self.keys.replica.now();
             let digest = || self.approvals.digest(grant, call);
             self.keys
                 .replica

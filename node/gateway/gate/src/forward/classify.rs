@@ -195,7 +195,8 @@ fn refusing(ours: &Id, body: &[u8]) -> Option<(RpcResponse, Vec<u8>)> {
     if answer.is_for(ours) {
         return Some((answer, body.to_vec()));
     }
-    let (id, error) = (ours.token(), envelope.error.get());
+    let id = ours.token();
+    let error = envelope.error.get();
     let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"error":{error}}}"#);
     let answer = RpcResponse { id: Some(ours.clone()), ..answer };
     Some((answer, body.into_bytes()))

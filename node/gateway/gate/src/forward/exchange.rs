@@ -125,7 +125,8 @@ impl<'a> Exchange<'a> {
         } else {
             call.headers().get(USER_AGENT).cloned()
         };
-        let (now, deadlines) = (gateway.clock.moment(), gateway.deadlines());
+        let now = gateway.clock.moment();
+        let deadlines = gateway.deadlines();
         let asker = RequesterInfo { era: call.wire().era, ..call.asker() };
         let open = call.session().zip(asker.id.as_ref());
         let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
@@ -511,7 +512,8 @@ impl<'a> Exchange<'a> {
                 not_sent(OutcomeCause::ConnectionLimit, Refusal::Busy)
             }
             NotSent::Refused { status, text } => {
-                let (status, text) = (*status, *text);
+                let status = *status;
+                let text = *text;
                 not_sent(OutcomeCause::NoSession, Refusal::Unheard { status, text })
             }
             NotSent::Connect(_) => ClassifiedResponse::unsent(

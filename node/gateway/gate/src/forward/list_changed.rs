@@ -62,7 +62,8 @@ impl Subscriptions {
         let Ok(now) = gateway.policies.active_policy(&grant).await else {
             return Some(Vec::new());
         };
-        let (before, now) = (exchange.policy(), now.as_ref());
+        let before = exchange.policy();
+        let now = now.as_ref();
         let is_same = before
             .zip(now)
             .map_or_else(|| before.is_none() && now.is_none(), |(old, new)| old.is_same(new));

@@ -279,7 +279,8 @@ async fn owed(
 ) -> Option<Vec<u8>> {
     let due = debt.due(event.data.as_deref().unwrap_or_default())?;
     let id = answer.id.clone()?;
-    let (key, position) = (debt.committer.as_ref(), debt.position.as_ref());
+    let key = debt.committer.as_ref();
+    let position = debt.position.as_ref();
     let evidence = if let Some(inspector) = &debt.inspector {
         let came = event.data.clone().unwrap_or_default().into();
         let delivered = results::deliver(exchange.gateway, inspector, came, key, position).await;

@@ -236,7 +236,8 @@ fn filter(
     })?;
     match &filtered {
         ListReply::Tools(page) if !page.left_out.is_empty() => {
-            let (tools, server) = (&page.left_out, exchange.server());
+            let tools = &page.left_out;
+            let server = exchange.server();
             tracing::warn!(
                 tools = tools.join(", "),
                 server,

@@ -59,7 +59,8 @@ impl Forwarded {
                     Err(Refusal::Unanswered(UpstreamFailure::unreadable("a malformed event")));
             }
         };
-        let (key, position) = (admitted.committer(), admitted.position());
+        let key = admitted.committer();
+        let position = admitted.position();
         let delivered =
             deliver(gateway, inspector, came.clone(), key.as_ref(), position.as_ref()).await;
         self.outcome.evidence = delivered.evidence;
@@ -216,7 +217,8 @@ impl Exchange<'_> {
         if !is_known && self.inspector.is_some() {
             return true;
         }
-        let (ledger, bytes) = (&self.gateway.ledger, inspector.take_uncounted());
+        let ledger = &self.gateway.ledger;
+        let bytes = inspector.take_uncounted();
         let count = || ledger.record_seen(self.grant, inspector.labels.clone(), bytes);
         bytes == 0 || (is_known && count().await.is_ok())
     }

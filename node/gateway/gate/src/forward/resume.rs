@@ -12,7 +12,8 @@ impl Exchange<'_> {
     /// Makes an admitted call's stream resumable. Without a session, no client can resume it.
     pub(super) fn owe(&mut self, admitted: &Admitted, began: Moment) {
         if self.session().is_some() {
-            let (key, position) = (admitted.committer(), admitted.position());
+            let key = admitted.committer();
+            let position = admitted.position();
             let mut debt =
                 ResumableCall::new(admitted.call(), began, key, position, self.inspector.clone());
             debt.tool.clone_from(&self.sent.tool);

@@ -61,7 +61,8 @@ async fn sign(
     outgoing: &mut Outgoing,
     record: Option<(CallId, u64)>,
 ) -> Option<()> {
-    let (signer, url) = (gateway.signer(), grant.upstream.url()?);
+    let signer = gateway.signer();
+    let url = grant.upstream.url()?;
     let key = signer.active().await?;
     let names = gateway.replica.read(|state| {
         let stored = state.token_holder(state.grant(&grant.id).filter(|_| !grant.is_own())?);

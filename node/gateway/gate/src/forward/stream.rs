@@ -95,7 +95,8 @@ async fn follow_to_end(
     let mut splitter = Splitter::new(exchange.gateway.limits.answer_event_bytes());
     let takes_events = exchange.forms() != AcceptedFormats::Json;
     let mut until = exchange.deadline;
-    let (mut resumable, mut odd) = (false, None);
+    let mut resumable = false;
+    let mut odd = None;
     loop {
         let data = match next(exchange, body, answer, until).await {
             Ok(Some(data)) => data,
@@ -209,7 +210,9 @@ async fn gather_to_end(
     let limits = &exchange.gateway.limits;
     let (unknown, _pending) = ResponseSender::pair();
     let mut splitter = Splitter::new(limits.answer_event_bytes());
-    let (mut before, mut bytes, mut odd) = (Vec::new(), 0_usize, None);
+    let mut before = Vec::new();
+    let mut bytes = 0_usize;
+    let mut odd = None;
     while let Some(data) = next(exchange, body, &unknown, exchange.deadline).await? {
         bytes = bytes.saturating_add(data.len());
         let events = splitter.push(&data);

@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn each_kind_of_warning_is_logged_once_a_minute() {
-        let (notices, now) = (WarningThrottle::default(), Clock::default().moment());
+        let notices = WarningThrottle::default();
+        let now = Clock::default().moment();
         assert!(notices.is_due("host_unknown", now));
         assert!(!notices.is_due("host_unknown", now.after(NOTICE_EVERY / 2)));
         assert!(notices.is_due("path_unknown", now.after(NOTICE_EVERY / 2)));

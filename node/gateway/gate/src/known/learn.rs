@@ -64,8 +64,8 @@ impl TrustedResponse {
         }
         let fields = fields.into_iter().map(|(set, values)| {
             let values = values.into_iter().map(|value| {
-                let (hash, fingerprint) =
-                    (key.hash(set.kind, &value), key.fingerprint(set.kind, &value));
+                let hash = key.hash(set.kind, &value);
+                let fingerprint = key.fingerprint(set.kind, &value);
                 (value, hash, fingerprint)
             });
             FieldValues {
@@ -87,7 +87,8 @@ impl FieldValues {
         grant: GrantId,
         call: CallId,
     ) -> Option<Command> {
-        let (set, now) = (&self.set, state.now());
+        let set = &self.set;
+        let now = state.now();
         let room = state.room_in_set(key.holder, &set.name, set.max, ValueSource::Result(call));
         let new = self.values.iter().filter(|(_, hash, fingerprint)| {
             !state.is_known(key.holder, &set.name, hash, now)

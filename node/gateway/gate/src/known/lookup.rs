@@ -33,8 +33,8 @@ impl ValueKeys {
 
     /// Whether all of a test's values are in their sets now, for decisions that are not enforced.
     pub fn knows_all(&self, grant: &GrantId, test: &ValueTest) -> bool {
-        let (lookup, mut test) =
-            (self.lookup(grant, test.sets.iter()).unwrap_or_default(), test.clone());
+        let lookup = self.lookup(grant, test.sets.iter()).unwrap_or_default();
+        let mut test = test.clone();
         let now = self.replica.now();
         self.replica
             .read(|state| lookup.remove_known(state, &mut test, now, &mut ValueUse::default()));

@@ -46,7 +46,8 @@ impl BodyMemory {
         if more == 0 {
             return true;
         }
-        let (budget, order) = (&self.budget, Ordering::Relaxed);
+        let budget = &self.budget;
+        let order = Ordering::Relaxed;
         let take = |free: usize| {
             let left = free.checked_sub(more)?;
             let is_allowed = left >= budget.reserved

@@ -144,7 +144,8 @@ impl Capacity {
             return Some(turn);
         }
         let _queued = (self.queue.try_acquire().ok()?, self.queued.count(user, 1));
-        let (began, within) = (Instant::now(), time_left());
+        let began = Instant::now();
+        let within = time_left();
         // Boxed, so that it does not enlarge the future of every call.
         let turn = Box::pin(timeout(within, self.turns.acquire())).await;
         if began.elapsed() > within / 3 {

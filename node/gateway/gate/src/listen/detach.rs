@@ -74,7 +74,8 @@ mod tests {
     #[tokio::test]
     async fn a_call_whose_client_hangs_up_goes_on_to_its_end() {
         let tasks = TaskTracker::new();
-        let (ran, end) = (oneshot::channel::<()>(), oneshot::channel());
+        let ran = oneshot::channel::<()>();
+        let end = oneshot::channel();
         let (answer, pending) = ResponseSender::pair();
         let call = Box::pin(async move {
             drop(ran.1.await);
@@ -97,7 +98,8 @@ mod tests {
                 self.0.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let (tasks, wakes) = (TaskTracker::new(), Arc::new(Wakes(AtomicUsize::new(0))));
+        let tasks = TaskTracker::new();
+        let wakes = Arc::new(Wakes(AtomicUsize::new(0)));
         let waker = Waker::from(Arc::clone(&wakes));
         let mut context = Context::from_waker(&waker);
         let (record, recorded) = oneshot::channel::<()>();

@@ -370,7 +370,8 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         for used in &mut decided.inputs {
             if let Some(claims) = &used.values.claims {
-                let (ids, left) = ((grant.id, used.call), admit_by.left(self.clock.moment()));
+                let ids = (grant.id, used.call);
+                let left = admit_by.left(self.clock.moment());
                 let encrypted = self.committers.encrypt_text(ids, (CLAIMS, claims.text()), left);
                 used.recorded.claims = encrypted.await?;
             }

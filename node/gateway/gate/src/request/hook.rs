@@ -93,7 +93,8 @@ pub(super) async fn release(
 ) -> Result<Reply, Refusal> {
     let after_us = gateway.clock.moment().micros_since(call.received());
     gateway.metrics.admitted(grant.server, after_us);
-    let (question, mut identity) = (hook.question.lock().take(), hook.identity);
+    let question = hook.question.lock().take();
+    let mut identity = hook.identity;
     if question.is_some() {
         // A repeat of the call must not pass as one that was just allowed.
         identity.arguments = [0; 32];

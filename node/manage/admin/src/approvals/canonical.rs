@@ -46,7 +46,8 @@ fn without_exponent(number: &str) -> Option<String> {
     let padded = format!("{zeros}{whole}{fraction}{zeros}");
     let point = (places + whole.len()).checked_add_signed(exponent)?;
     let (whole, fraction) = padded.split_at_checked(point)?;
-    let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    let whole = whole.trim_start_matches('0');
+    let fraction = fraction.trim_end_matches('0');
     let point = if fraction.is_empty() { "" } else { "." };
     Some(format!("{sign}{whole:0>1}{point}{fraction}"))
 }

@@ -44,7 +44,8 @@ pub(super) fn shown(
     for (set, normal) in values.iter().filter_map(|value| value.remember.as_ref()) {
         by_set.entry(set).or_default().insert(normal);
     }
-    let (holder, source) = (state.holder_of(&request.grant), ValueSource::Approval(request.call));
+    let holder = state.holder_of(&request.grant);
+    let source = ValueSource::Approval(request.call);
     let show = |value: &NewValue| {
         let (remembered_as, note) = match &value.remember {
             None => (None, NO_SET.to_owned()),
@@ -119,7 +120,8 @@ impl ValuesToRemember {
 
     /// Compares the values with the sets, after the approval was applied.
     pub(super) fn result(self, state: &State, request: &ApprovalRequest) -> RememberedValues {
-        let (mut count, mut warnings) = (0, self.warnings);
+        let mut count = 0;
+        let mut warnings = self.warnings;
         for SealedValues { holder, set, values, .. } in &self.sealed {
             let known = values
                 .iter()

@@ -27,7 +27,8 @@ impl Planner<'_> {
             .as_ref()
             .and_then(|all| all.two_person)
             .map(TwoPersonMode::current);
-        let (mode, left) = (wanted.unwrap_or(old), self.approvers_afterwards());
+        let mode = wanted.unwrap_or(old);
+        let left = self.approvers_afterwards();
         let is_worse = mode > old || left < self.state.approvers().count();
         if mode != TwoPersonMode::Never && left < 2 && is_worse {
             let message = "two-person approval requires at least two approvers whose roles have \

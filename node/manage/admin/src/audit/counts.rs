@@ -65,10 +65,8 @@ pub(crate) async fn counts(
             ),
         });
     }
-    let (size, now) = (
-        context.replica.read(|state| state.head().map_or(0, Head::size)),
-        respond::now(&context).0,
-    );
+    let size = context.replica.read(|state| state.head().map_or(0, Head::size));
+    let now = respond::now(&context).0;
     let found = respond::blocking(move || {
         let counts = context.console.counts.lock();
         let rows = counts.table.rows(since);

@@ -64,7 +64,8 @@ pub(crate) fn plan(
         warnings.extend(values);
         warnings.extend(related_users_warning(state, user, &period));
         warnings.extend(unknown_users_warning(state, &period));
-        let (actor, (from, to)) = (actor.to_owned(), period.into_inner());
+        let actor = actor.to_owned();
+        let (from, to) = period.into_inner();
         vec![UserCommand::Erase { actor, user, from, to }.into()]
     } else {
         let erase = |(grant, day)| Command::Erase { actor: actor.to_owned(), grant, day };

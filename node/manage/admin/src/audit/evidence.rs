@@ -38,7 +38,8 @@ pub(crate) async fn open(
     JsonBody(OpeningOf { grant, call, path }): JsonBody<OpeningOf>,
 ) -> Result<Response, AdminApiError> {
     let id = Uuid::try_parse(&call).map_err(|_| AdminApiError::CallUnknown)?;
-    let (call, day) = (id.to_string(), day_of(&CallId(id.into_bytes())));
+    let call = id.to_string();
+    let day = day_of(&CallId(id.into_bytes()));
     respond::catch_up(&context).await?;
     let grant = context.replica.read(|state| meant(state, &grant, day))?;
     let decryptor = Decryptor::live(Arc::clone(&context.vault));
@@ -84,7 +85,8 @@ pub(crate) async fn erase(
     let title = format!("erase {}", plan.subject);
     submit::unless_approval_is_needed(&context, &admin, title, &plan.commands).await?;
     // The erasure of a user who has only known values has no `erase` records.
-    let (mut records, mut has_erased) = (Vec::new(), false);
+    let mut records = Vec::new();
+    let mut has_erased = false;
     for erase in &plan.commands {
         let result = context.replica.commit(erase).await?;
         if let CommandResult::Recorded { first, count } = result {

@@ -62,7 +62,8 @@ fn files_of(log: &LogFolder) -> io::Result<Vec<AuditLogFile>> {
         let name = layout::segment_name(segment.first);
         let path = format!("{}/{name}", layout::SEGMENTS);
         files.retain(|file| file.path != path);
-        let (size, text) = (segment.bytes, None);
+        let size = segment.bytes;
+        let text = None;
         files.push(AuditLogFile { path, size, text });
     }
     if log.segments()?.first() > Some(&0) {
@@ -74,7 +75,8 @@ fn files_of(log: &LogFolder) -> io::Result<Vec<AuditLogFile>> {
 /// The newest checkpoint covers all older ones. But a checkpoint of another file size has other
 /// signers, which a trust file may require, so the newest of each size is listed.
 pub(super) fn checkpoints_of(log: &FilePath) -> io::Result<Vec<AuditLogFile>> {
-    let (mut notes, mut files) = (Vec::new(), Vec::new());
+    let mut notes = Vec::new();
+    let mut files = Vec::new();
     walk(log, layout::CHECKPOINTS, &mut notes)?;
     let size_of = |note: &AuditLogFile| layout::parse_note_name(note.path.rsplit('/').next()?);
     notes.retain(|note| size_of(note).is_some());

@@ -19,7 +19,8 @@ pub(crate) async fn open(context: &AdminContext) -> Result<CallLog, AdminApiErro
 /// Opens the segments on this node's disk.
 pub(super) async fn open_local(context: &AdminContext) -> Result<CallLog, AdminApiError> {
     let dir = &context.identity.dir;
-    let (folder, cache) = (dir.log(), dir.call_summaries());
+    let folder = dir.log();
+    let cache = dir.call_summaries();
     let log = respond::blocking(move || CallLog::open(&folder, Some(cache))).await?;
     let mut log = log.map_err(respond::unreadable)?;
     let reach = *context.audit_log.cluster.reach().borrow();

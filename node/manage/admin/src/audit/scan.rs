@@ -39,7 +39,8 @@ impl RecordScan {
         let log = context.audit_log.whole_log_for(kinds);
         let local = summarised.as_ref().map_or(u64::MAX, CallLog::first_record);
         let end = selection.indexes.end.min(local);
-        let (from, since) = (selection.indexes.start, selection.times.start);
+        let from = selection.indexes.start;
+        let since = selection.times.start;
         if from >= end {
             return Ok(Self { selection, in_order: None, summarised });
         }

@@ -66,7 +66,8 @@ pub(super) async fn put(
         Ok(((), state.external_check(name).map_or(0, |check| check.revision)))
     };
     let ((), held_to) = change.target(revision).await?;
-    let (context, name) = (&change.context, &*change.name);
+    let context = &change.context;
+    let name = &*change.name;
     let put =
         context.replica.read(|state| operations::put(state, (&change.actor.0, name), &config))?;
     if let Some(mut put) = put {
@@ -81,7 +82,8 @@ pub(super) async fn put(
 
 pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     change.target(find).await?;
-    let (actor, name) = (change.actor.0.clone(), change.name.clone());
+    let actor = change.actor.0.clone();
+    let name = change.name.clone();
     let policies =
         listed(change.context.gateway.policies_naming(&name).await.iter().map(|it| &**it));
     if !policies.is_empty() {

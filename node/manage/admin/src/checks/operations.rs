@@ -45,7 +45,8 @@ pub(super) fn put(
             "a check's name has 1 to {LABEL_BYTES} characters from `a-z 0-9 _ -`"
         )));
     }
-    let (settings, old) = (settings(config)?, state.external_check(name));
+    let settings = settings(config)?;
+    let old = state.external_check(name);
     if old.is_some_and(|old| old.settings == settings) {
         return Ok(None);
     }

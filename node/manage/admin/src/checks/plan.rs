@@ -11,7 +11,8 @@ use crate::declarative::plan::Planner;
 
 impl Planner<'_> {
     pub(crate) fn checks(&mut self) {
-        let (state, wanted) = (self.state, self.wanted);
+        let state = self.state;
+        let wanted = self.wanted;
         for stored in state.external_checks().filter(|one| !wanted.checks.contains_key(&one.name)) {
             let remove = CheckCommand::Remove { actor: self.actor(), name: stored.name.clone() };
             self.unlisted("check", &stored.name, remove.into());

@@ -31,7 +31,8 @@ pub(super) async fn send(
     ];
     let mut trials = Vec::new();
     for (sample, body, wanted) in requests {
-        let (bytes, began) = (body.len(), gateway.clock.moment());
+        let bytes = body.len();
+        let began = gateway.clock.moment();
         let mut response = gateway.checks().test(&check.name, body).await;
         response.decision.is_record_only = false;
         trials.push(CheckTrial {

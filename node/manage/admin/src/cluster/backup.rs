@@ -53,7 +53,8 @@ pub(crate) async fn parts(
     if !context.audit_log.cluster.reach().borrow().whole {
         return Err(AdminApiError::AuditLogPartial);
     }
-    let (dir, log) = (context.identity.dir.clone(), context.audit_log.whole_log());
+    let dir = context.identity.dir.clone();
+    let log = context.audit_log.whole_log();
     let read = tokio::task::spawn_blocking(move || {
         // List the segments before reading the checkpoint. The checkpoint then covers the pruning
         // record of any older segments that were deleted.
@@ -179,7 +180,8 @@ pub(crate) async fn payloads(
     {
         tokio::time::sleep(PAYLOADS_CHECK_EVERY).await;
     }
-    let (log, evicted) = (context.audit_log.whole_log(), Arc::clone(&context.audit_log.evicted));
+    let log = context.audit_log.whole_log();
+    let evicted = Arc::clone(&context.audit_log.evicted);
     let folder = log.join(layout::PAYLOADS);
     // The archive has the beginning of a file that this node has deleted, or has only the end of.
     let archived = respond::blocking(move || {

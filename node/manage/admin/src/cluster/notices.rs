@@ -49,7 +49,8 @@ fn collect(context: &AdminContext) -> Vec<Notice> {
     let mut notices = Vec::new();
     let broken = state.last_break_glass();
     if let Some(broken) = broken.filter(|it| now.0.saturating_sub(it.time.0) < BREAK_GLASS_US) {
-        let (at, reason) = (time(broken.time), &broken.reason);
+        let at = time(broken.time);
+        let reason = &broken.reason;
         let message =
             format!("two-person approval was overridden by break-glass at {at}: {reason}");
         notices.push(notice("break_glass", message));

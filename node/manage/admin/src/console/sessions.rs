@@ -61,7 +61,9 @@ impl ConsoleSessions {
         purpose: TicketPurpose<'_>,
         idle: Duration,
     ) -> String {
-        let (secret, now, mut all) = (random_text(), self.clock.moment(), self.all.lock());
+        let secret = random_text();
+        let now = self.clock.moment();
+        let mut all = self.all.lock();
         all.retain(|_, one| now < one.end);
         let own = all.iter().filter(|(_, one)| one.bearer == bearer);
         if own.clone().count() >= EACH_MAX

@@ -115,7 +115,8 @@ pub(crate) async fn set(
     check_certificate(&context, &reference, &value)?;
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;
     for _ in 0..TRIES {
-        let (vault, owner) = (&context.vault, of.owner.as_deref());
+        let vault = &context.vault;
+        let owner = of.owner.as_deref();
         let put = vault.seal(&admin.0, &name, owner, value.as_bytes(), vault.version(&name, owner));
         let put = put.map_err(AdminApiError::Sealed)?;
         let version = put.expected.saturating_add(1);

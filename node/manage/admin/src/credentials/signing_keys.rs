@@ -72,7 +72,9 @@ pub(crate) async fn replace(
     added.await.map_err(AdminApiError::Vault)?;
     for key in old.into_iter().filter(|key| key.name != signing_key_name(from)) {
         if overlap_us == 0 || matches!(key.phase, KeyPhase::Pending | KeyPhase::Retired) {
-            let (actor, name, owner) = (admin.0.clone(), key.name, None);
+            let actor = admin.0.clone();
+            let name = key.name;
+            let owner = None;
             let remove = Command::Vault(VaultCommand::CredentialRemove { actor, name, owner });
             context.replica.commit(&remove).await?;
         }

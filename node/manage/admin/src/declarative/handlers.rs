@@ -138,7 +138,8 @@ pub(crate) async fn apply(
     WantedConfiguration { request, _turn }: WantedConfiguration,
 ) -> Result<Response, AdminApiError> {
     submit::check_version(&context, CHANGE_SETS)?;
-    let (reviewed, source) = (request.plan.clone(), request.source.clone());
+    let reviewed = request.plan.clone();
+    let source = request.source.clone();
     if let Some(source) = &source {
         checks::reason(source).map_err(|_| AdminApiError::Source)?;
     }

@@ -54,8 +54,10 @@ pub(crate) fn compared<T: Serialize>(kind: &str, name: &str, old: Option<&T>, ne
     let Some(old) = old else {
         return item(Add, kind, name, field_lines(new));
     };
-    let (old, new) = (fields(old), fields(new));
-    let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
+    let old = fields(old);
+    let new = fields(new);
+    let mut changed = Vec::new();
+    let mut unchanged = Vec::new();
     for place in BTreeSet::from_iter(old.keys().chain(new.keys())) {
         let [before, after] =
             [&old, &new].map(|side| side.get(place).map_or("(none)", String::as_str));

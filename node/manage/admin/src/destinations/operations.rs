@@ -69,7 +69,8 @@ pub(crate) fn config(settings: &DestinationSettings) -> DestinationConfig {
 
 fn settings(config: &DestinationConfig) -> Result<DestinationSettings, String> {
     check_fields(config)?;
-    let (kind, text) = (config.kind, |error: DeliveryError| error.to_string());
+    let kind = config.kind;
+    let text = |error: DeliveryError| error.to_string();
     if let Some(url) = &config.url {
         if kind == DestinationKind::Syslog {
             syslog_address(url).map_err(text)?;

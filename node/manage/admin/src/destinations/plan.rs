@@ -24,7 +24,8 @@ impl Planner<'_> {
         }
         for stored in self.state.destinations() {
             if !self.wanted.destinations.contains_key(&stored.name) {
-                let (actor, name) = (self.actor(), stored.name.clone());
+                let actor = self.actor();
+                let name = stored.name.clone();
                 let remove = ExportCommand::DestinationRemove { actor, name };
                 self.unlisted("destination", &stored.name, remove.into());
             }

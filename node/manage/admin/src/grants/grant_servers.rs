@@ -101,7 +101,8 @@ impl<'a> PartPlan<'a> {
             )));
         }
         self.taken.push((prefix.clone(), terms.server));
-        let (actor, owner) = (self.actor.to_owned(), self.owner.clone());
+        let actor = self.actor.to_owned();
+        let owner = self.owner.clone();
         let part = NewPart { id, server: terms.server, policy: terms.policy.map(str::to_owned) };
         Ok(PartCommand::Add { actor, grant: self.grant, owner, part, prefix }.into())
     }
@@ -118,7 +119,8 @@ impl<'a> PartPlan<'a> {
                 "it does not have this server; see `tollbook grant show`".to_owned(),
             ));
         }
-        let (actor, grant) = (self.actor.to_owned(), self.grant);
+        let actor = self.actor.to_owned();
+        let grant = self.grant;
         Ok(PartCommand::Remove { actor, grant, server }.into())
     }
 }

@@ -140,10 +140,9 @@ pub(crate) async fn create(
         commands.push(context.replica.read(|it| operations::isolate(it, &admin.0, grant, true))?);
     }
     commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
-    let (title, secret) = (
-        format!("create grant {}", new.name),
-        (!new.collect && new.issuer.is_none() && collection.is_none()).then(|| token.expose()),
-    );
+    let title = format!("create grant {}", new.name);
+    let secret =
+        (!new.collect && new.issuer.is_none() && collection.is_none()).then(|| token.expose());
     let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // If the client disconnects here, the grant exists but its token is lost.
@@ -202,7 +201,8 @@ fn part_terms<'a>(
     state: &'a ClusterState,
     new: &'a GrantServerNew,
 ) -> Result<PartTerms<'a>, AdminApiError> {
-    let (server, policy) = (servers::operations::find(state, &new.server)?, new.policy.as_deref());
+    let server = servers::operations::find(state, &new.server)?;
+    let policy = new.policy.as_deref();
     policy.map_or(Ok(()), |policy| policies::operations::check_exists(state, policy))?;
     Ok(PartTerms { server: server.id, name: &server.name, policy, prefix: new.prefix.as_deref() })
 }
@@ -261,7 +261,8 @@ async fn change_servers(
     make: impl FnOnce(&ClusterState, &mut PartPlan<'_>) -> Result<Command, AdminApiError>,
 ) -> Result<Response, AdminApiError> {
     let (grant, _) = change.target(with_token).await?;
-    let (context, actor) = (&change.context, &change.actor.0);
+    let context = &change.context;
+    let actor = &change.actor.0;
     let command =
         context.replica.read(|state| make(state, &mut PartPlan::of(state, actor, &grant)))?;
     let before = context.replica.read(|state| shown(context, state, &grant));
@@ -327,7 +328,8 @@ pub(crate) async fn set(
     JsonBody(GrantChange { policy, isolated }): JsonBody<GrantChange>,
 ) -> Result<Response, AdminApiError> {
     let (grant, held_to) = change.target(unrevoked).await?;
-    let (context, actor) = (&change.context, &change.actor.0);
+    let context = &change.context;
+    let actor = &change.actor.0;
     let mut commands = Vec::new();
     if let Some(policy) = policy {
         context.replica.read(|state| check_new_policy(state, &grant, &policy))?;

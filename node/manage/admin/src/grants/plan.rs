@@ -92,7 +92,8 @@ impl Planner<'_> {
 
     /// Checks each policy that a grant or an SSO rule gives a hooks server after the change.
     fn check_hook_policies(&mut self) {
-        let (state, wanted) = (self.state, self.wanted);
+        let state = self.state;
+        let wanted = self.wanted;
         let stored = state.sign_in_rules().map(|rules| rules.text.to_string());
         let sso = wanted.sso.as_ref().map(ToString::to_string).or(stored);
         let of_sso = sso.as_deref().map(hooks::sso_grants).unwrap_or_default();
@@ -278,7 +279,8 @@ impl Planner<'_> {
     /// Handles grants that the files do not list. Expired grants and SSO grants are never listed,
     /// so they are pruned only with their server or policy.
     fn unlisted_grants(&mut self) {
-        let (state, wanted) = (self.state, self.wanted);
+        let state = self.state;
+        let wanted = self.wanted;
         let is_unlisted = |grant: &&Grant| {
             grant.revoked_at.is_none()
                 && (grant.has_token() || (self.request.prune && grant.is_of_sign_ins()))

@@ -31,7 +31,8 @@ impl Planner<'_> {
             }]);
         };
         let each = servers.iter().map(|(server, one)| {
-            let (policy, prefix) = (one.policy.as_deref(), one.prefix.as_deref());
+            let policy = one.policy.as_deref();
+            let prefix = one.prefix.as_deref();
             policy.inspect(|it| self.policy(&["grants", name, "servers", server, "policy"], it));
             let path = ["grants", name, "servers", server];
             let id = self.server(&path, server)?;
@@ -57,8 +58,10 @@ impl Planner<'_> {
 
     /// A further server that gets another prefix is removed and added again.
     pub(crate) fn change_servers(&mut self, grant: &Grant, wanted: &[PartTerms<'_>]) {
-        let (state, path) = (self.state, ["grants", &grant.label]);
-        let (mut plan, mut kept) = (PartPlan::of(state, &self.context.actor, grant), Vec::new());
+        let state = self.state;
+        let path = ["grants", &grant.label];
+        let mut plan = PartPlan::of(state, &self.context.actor, grant);
+        let mut kept = Vec::new();
         let mut renamed = None;
         for (prefix, part) in state.parts_of(grant) {
             match wanted.iter().find(|one| one.server == part.server) {

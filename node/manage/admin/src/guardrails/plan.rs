@@ -21,7 +21,8 @@ pub(crate) fn export(state: &State) -> Option<BTreeMap<String, GuardrailConfig>>
 impl Planner<'_> {
     /// Call this after the teams, servers and policies are planned.
     pub(crate) fn guardrails(&mut self) {
-        let (stored, wanted) = (self.state.guardrails(), self.wanted.guardrails.as_ref());
+        let stored = self.state.guardrails();
+        let wanted = self.wanted.guardrails.as_ref();
         // Detach first, which makes room for the others.
         for name in stored.keys() {
             match wanted.map(|wanted| wanted.contains_key(*name)) {

@@ -38,7 +38,8 @@ pub(crate) async fn show(
 
 async fn shown(context: &AdminContext, name: &str) -> Result<Response, AdminApiError> {
     let (issuer, revision) = context.replica.read(|state| find(state, name))?;
-    let (gateway, fetched) = (Arc::clone(&context.gateway), Arc::clone(&issuer));
+    let gateway = Arc::clone(&context.gateway);
+    let fetched = Arc::clone(&issuer);
     // The fetch outlasts the wait, so that a later response has its result.
     let refresh = context
         .gateway
@@ -74,7 +75,8 @@ pub(crate) async fn put(
         Ok(((), state.issuer(name).map_or(0, |issuer| issuer.revision)))
     };
     let ((), held_to) = change.target(revision).await?;
-    let (context, name) = (&change.context, &*change.name);
+    let context = &change.context;
+    let name = &*change.name;
     let put = context.replica.read(|state| {
         let others = state.issuers().filter(|other| other.name != name);
         let others = others.map(|other| (&*other.name, operations::identity(&other.settings)));
@@ -94,7 +96,8 @@ pub(crate) async fn put(
 
 pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     change.target(find).await?;
-    let (actor, name) = (change.actor.0.clone(), change.name.clone());
+    let actor = change.actor.0.clone();
+    let name = change.name.clone();
     let remove = IssuerCommand::Remove { actor, name };
     change.commit("remove issuer", &remove.into(), unknown, None).await?;
     let name = change.name;

@@ -78,7 +78,8 @@ pub(crate) fn check_server(state: &State, id: ServerId) -> Result<(), AdminApiEr
 }
 
 pub(super) fn no_grant(issuer: &str, rule: &IssuerRule) -> String {
-    let (subject, grant) = (shortened(&rule.subject), shortened(&rule.grant));
+    let subject = shortened(&rule.subject);
+    let grant = shortened(&rule.grant);
     format!(
         "the rule for `{subject}` names `{grant}`, which is not an active grant for this issuer; \
          create it with `tollbook grant create --issuer {issuer}`"
@@ -108,7 +109,8 @@ pub(super) fn put(
     has_grant: impl Fn(&str) -> bool,
 ) -> Result<Option<IssuerCommand>, AdminApiError> {
     placeholder(state, name)?;
-    let (settings, old) = (settings(config)?, state.issuer(name));
+    let settings = settings(config)?;
+    let old = state.issuer(name);
     // A revoked grant must not block other changes.
     let is_new = |rule: &&IssuerRule| old.is_none_or(|old| !old.settings.rules.contains(rule));
     let mut added = settings.rules.iter().filter(is_new);
@@ -154,7 +156,8 @@ fn settings(config: &IssuerConfig) -> Result<IssuerSettings, AdminApiError> {
     };
     let bytes = serde_json::to_vec(&settings).map_or(usize::MAX, |json| json.len());
     if settings.rules.len() > limits::ISSUER_RULES || bytes > limits::ISSUER_BYTES {
-        let (rules, size) = (limits::ISSUER_RULES, limits::ISSUER_BYTES >> 10);
+        let rules = limits::ISSUER_RULES;
+        let size = limits::ISSUER_BYTES >> 10;
         return Err(invalid(format!(
             "an issuer has at most {rules} rules and {size} KiB of settings; add a second issuer \
              with another audience"

@@ -13,13 +13,16 @@ use crate::declarative::plan::Planner;
 
 impl Planner<'_> {
     pub(crate) fn issuers(&mut self) {
-        let (state, wanted, prune) = (self.state, self.wanted, self.request.prune);
+        let state = self.state;
+        let wanted = self.wanted;
+        let prune = self.request.prune;
         let unlisted = || {
             let stored = state.issuers();
             stored.filter(|one| !wanted.issuers.contains_key(&one.name))
         };
         for stored in unlisted() {
-            let (actor, name) = (self.actor(), stored.name.clone());
+            let actor = self.actor();
+            let name = stored.name.clone();
             let remove = IssuerCommand::Remove { actor, name };
             self.unlisted("issuer", &stored.name, remove.into());
         }

@@ -48,7 +48,8 @@ pub(crate) async fn release_hold(
     if !context.replica.read(|state| state.legal_holds().any(|hold| hold.name == name)) {
         return Err(AdminApiError::HoldUnknown(checks::shortened(&name)));
     }
-    let (actor, title) = (admin.0.clone(), format!("release legal hold {name}"));
+    let actor = admin.0.clone();
+    let title = format!("release legal hold {name}");
     let command = ExportCommand::HoldRemove { actor, name: name.clone() };
     let result = submit::commit(&context, &admin, title, &command.into()).await?;
     problem::put(result, &name, AdminApiError::HoldUnknown, None)?;

@@ -105,7 +105,8 @@ pub(super) async fn remove(
     Path(id): Path<String>,
     OptionalBody(LockRemoval { break_glass }): OptionalBody<LockRemoval>,
 ) -> Result<Response, AdminApiError> {
-    let ((id, lock), actor) = (find(&context, &id).await?, admin.0.clone());
+    let (id, lock) = find(&context, &id).await?;
+    let actor = admin.0.clone();
     let command = match break_glass {
         None => LockCommand::Remove { actor, id },
         Some(_) if staff.is_some() => return Err(AdminApiError::BreakGlass),

@@ -7,10 +7,12 @@ const NAMED_MAX: usize = 10;
 
 impl Planner<'_> {
     pub(crate) fn mention_locks(&mut self) {
-        let (state, now) = (self.state, self.context.now);
+        let state = self.state;
+        let now = self.context.now;
         let effective = || state.effective_locks(now);
         for lock in effective().take(NAMED_MAX) {
-            let (id, title) = (lock.terms.id, state.lock_title(&lock.terms.target));
+            let id = lock.terms.id;
+            let title = state.lock_title(&lock.terms.target);
             self.warn(format!("lock {id} ({title}) stays in place while its target exists"));
         }
         let more = effective().skip(NAMED_MAX).count();

@@ -30,7 +30,8 @@ pub(crate) async fn revision(
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Response, AdminApiError> {
     let found = context.replica.read(|state| {
-        let (policy, revision) = (state.policy(&name)?, revision.parse().ok()?);
+        let policy = state.policy(&name)?;
+        let revision = revision.parse().ok()?;
         let (digest, text) = if policy.revision == revision {
             (policy.digest, &*policy.text)
         } else {

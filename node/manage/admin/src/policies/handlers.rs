@@ -75,11 +75,13 @@ pub(crate) async fn read(
     if context.replica.read(|state| state.policy(name).is_none()) {
         teams::operations::check_new_name(context.replica.team(), name)?;
     }
-    let (limits, deadlines) = (&context.gateway.limits, &context.gateway.deadlines());
+    let limits = &context.gateway.limits;
+    let deadlines = &context.gateway.deadlines();
     let bytes = respond::body(request, limits.policy_bytes, deadlines.body).await?;
     let text = String::from_utf8(bytes.into()).map_err(|_| AdminApiError::Utf8)?;
     let labels = context.gateway.labels_of_other_policies(name).await;
-    let (actor, name) = (admin.0.clone(), name.to_owned());
+    let actor = admin.0.clone();
+    let name = name.to_owned();
     let compile = move || operations::compile(&actor, &name, &text, &|one| labels.contains(one));
     respond::blocking(compile).await?
 }
@@ -138,7 +140,8 @@ async fn put(
         Ok((revision, revision))
     });
     let (revision, held_to) = target.await?;
-    let (context, name) = (change.context, change.name);
+    let context = change.context;
+    let name = change.name;
     put.expected = held_to;
     let keys = context.replica.read(|state| {
         hooks::check_revision(state, &name, &put.text)?;

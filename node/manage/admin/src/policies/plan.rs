@@ -15,7 +15,8 @@ use crate::web::problem::AdminApiError;
 impl Planner<'_> {
     /// Returns the data labels that the stored and the wanted policies assign.
     pub(crate) fn policies(&mut self) -> BTreeSet<String> {
-        let (mut labels, mut changed) = (self.context.labels.clone(), Vec::new());
+        let mut labels = self.context.labels.clone();
+        let mut changed = Vec::new();
         for (name, wanted) in &self.wanted.policies {
             let Some(text) = self.policy_text("policies", name, wanted) else {
                 continue;
@@ -43,7 +44,8 @@ impl Planner<'_> {
                 }
             }
             for warning in super::approvers::warnings(self.state, &policy, &put.text) {
-                let (name, Finding { line, message, .. }) = (&put.name, warning);
+                let name = &put.name;
+                let Finding { line, message, .. } = warning;
                 self.warn(format!("policy `{name}`, line {line}: {message}"));
             }
             let keys = self.at(&["policies", &put.name], operations::admit(self.state, &policy));

@@ -69,7 +69,8 @@ pub(crate) async fn apply(
     change: NamedChange,
     request: Request,
 ) -> Result<Response, AdminApiError> {
-    let (context, name) = (&change.context, &change.name);
+    let context = &change.context;
+    let name = &change.name;
     let (put, policy) = handlers::read(context, &change.actor, name, request).await?;
     submit::check_version(context, SHADOWS)?;
     respond::catch_up(context).await?;

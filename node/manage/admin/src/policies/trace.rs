@@ -39,8 +39,10 @@ pub(crate) async fn trace(
         if json.root().kind() != Kind::Object {
             return Err(invalid("they are not an object".to_owned()));
         }
-        let (tool, arguments) = (&asked.tool, Some(json.root()));
-        let (mut denials, mut steps) = (Vec::new(), Vec::new());
+        let tool = &asked.tool;
+        let arguments = Some(json.root());
+        let mut denials = Vec::new();
+        let mut steps = Vec::new();
         let compiled =
             guardrails.iter().filter_map(|(name, text)| Some((Some(name), load(text).ok()?)));
         for (guardrail, policy) in [(None, policy)].into_iter().chain(compiled) {
@@ -134,7 +136,8 @@ fn rule_lines(rule: &TracedRule<'_, '_>) -> Vec<String> {
 
 fn condition_line(one: &TracedCondition<'_, '_>) -> String {
     if let Some(unknown) = &one.unknown {
-        let (path, value) = (&one.path, checks::shortened(unknown));
+        let path = &one.path;
+        let value = checks::shortened(unknown);
         return format!(
             "{path} has `{value}`, so the condition not_known is true (sets count as empty here)"
         );

@@ -141,13 +141,15 @@ pub(crate) async fn decide(
     checks::name("review", &asked.review)?;
     crate::teams::operations::check_new_name(context.replica.team(), &asked.review)?;
     if asked.decisions.len() > REVIEW_DECISIONS_MAX {
-        let (what, limit) = ("decisions", REVIEW_DECISIONS_MAX);
+        let what = "decisions";
+        let limit = REVIEW_DECISIONS_MAX;
         return Err(AdminApiError::Rejected(Rejection::TooLarge { what, limit }));
     }
     let mut reasons = asked.decisions.iter().filter_map(|it| it.reason.as_deref());
     reasons.try_for_each(checks::reason)?;
     submit::check_version(&context, IDENTITY)?;
-    let (now, shared) = (respond::now(&context), Arc::clone(&context));
+    let now = respond::now(&context);
+    let shared = Arc::clone(&context);
     let others = move || roles_and_rules(&shared, now);
     let others = respond::blocking(others).await??.into_iter();
     let session = ReviewSession {
@@ -179,7 +181,8 @@ struct ReviewSession<'a> {
 
 impl ReviewSession<'_> {
     async fn decide(&self, asked: RowDecision) -> Result<RowResult, AdminApiError> {
-        let (replica, user) = (&self.context.replica, &self.reviewer.user);
+        let replica = &self.context.replica;
+        let user = &self.reviewer.user;
         let result = |result, detail: Option<&str>| RowResult {
             row: checks::shortened(&asked.row),
             result,
@@ -223,7 +226,8 @@ impl ReviewSession<'_> {
 
     /// Removes the access, or else returns why it remains.
     async fn revoke(&self, access: &ReviewedAccess) -> Result<Option<String>, AdminApiError> {
-        let (replica, user) = (&self.context.replica, &self.reviewer.user);
+        let replica = &self.context.replica;
+        let user = &self.reviewer.user;
         if guard::require(self.context, Some(self.reviewer), Permission::Administer).is_err() {
             return Ok(Some(NOT_PERMITTED.to_owned()));
         }
@@ -248,7 +252,8 @@ async fn record_totals(
     let shared = Arc::clone(context);
     let counted = respond::blocking(move || {
         let decisions = shared.console.counts.lock().decisions.of_review(&review);
-        let (mut tally, now) = (ReviewTally::new(decisions), respond::now(&shared));
+        let mut tally = ReviewTally::new(decisions);
+        let now = respond::now(&shared);
         let mut next = Some(String::new());
         while let Some(after) = next {
             let (items, after) = page(&shared, after, now)?;

@@ -39,7 +39,8 @@ pub(super) fn removal(
     let command = match access {
         ReviewedAccess::Grant(id) => match state.grant(id) {
             Some(grant) if grant.has_token() && state.parts_of(grant).nth(1).is_some() => {
-                let (grant, server) = (grant.id, grant.server);
+                let server = grant.server;
+                let grant = grant.id;
                 Command::from(PartCommand::Remove { actor, grant, server })
             }
             Some(_) | None => Command::GrantRevoke { actor, grant: *id, expected: None },

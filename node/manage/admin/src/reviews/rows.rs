@@ -53,7 +53,8 @@ struct ReviewedRule {
 
 impl ReviewItem {
     fn new(state: &State, access: ReviewedAccess, shown: ReviewRow) -> Option<Self> {
-        let (id, fingerprint) = (state.review_id(&access), state.review_fingerprint(&access)?);
+        let id = state.review_id(&access);
+        let fingerprint = state.review_fingerprint(&access)?;
         let shown = ReviewRow {
             row: format!("{id}.{}", hex(&fingerprint)),
             last_used: "unknown".to_owned(),

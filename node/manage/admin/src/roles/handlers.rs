@@ -98,7 +98,8 @@ pub(crate) async fn rotate(
     if passes_alone {
         check_role_token(&bearer, &headers)?;
     }
-    let (now, title) = (respond::now(&context), format!("replace the token of {user}"));
+    let now = respond::now(&context);
+    let title = format!("replace the token of {user}");
     let rotated = assign(&context, &admin, title, |state| {
         let mut staff = operations::assigned(state, &user)?;
         if asked.expires.is_some() || staff.expires <= now {
@@ -110,8 +111,8 @@ pub(crate) async fn rotate(
             return Err(AdminApiError::TokenOfOther { name: staff.user });
         }
         staff.token = hash;
-        let (servers, further) =
-            (state.role_servers(&user).to_vec(), state.further_roles(&user).to_vec());
+        let servers = state.role_servers(&user).to_vec();
+        let further = state.further_roles(&user).to_vec();
         Ok(WantedRole { staff, servers, further, token })
     });
     respond::object(StatusCode::OK, &rotated.await?, None)
@@ -131,7 +132,8 @@ pub(crate) async fn rotate_own(
     headers: HeaderMap,
 ) -> Result<Response, AdminApiError> {
     check_role_token(&bearer, &headers)?;
-    let (name, asked) = (Path(user.0.clone()), JsonBody(RoleRotation::default()));
+    let name = Path(user.0.clone());
+    let asked = JsonBody(RoleRotation::default());
     rotate(context, Extension(user), Extension(bearer), name, headers, asked).await
 }
 
@@ -145,7 +147,8 @@ pub(crate) async fn remove(
     let Some(removed) = context.replica.read(find) else {
         return Err(AdminApiError::RoleUnknown { name: user });
     };
-    let (actor, title) = (admin.0.clone(), format!("remove the role of {user}"));
+    let actor = admin.0.clone();
+    let title = format!("remove the role of {user}");
     let remove = ToolCommand::RoleRemove { actor, user };
     let result = submit::commit(&context, &admin, title, &remove.into()).await?;
     // Another administrator may have been faster.

@@ -39,7 +39,8 @@ pub(crate) fn assign(
         let why = "the user would have no role; give one, such as `approver@payments`";
         return Err(AdminApiError::Team(why.to_owned()));
     }
-    let (actor, current) = (actor.to_owned(), state.role_assignment_of(&staff.user));
+    let actor = actor.to_owned();
+    let current = state.role_assignment_of(&staff.user);
     if current.is_none() {
         check_name(state, &staff.user)?;
         checks::not_offboarded(state, &staff.user)?;
@@ -91,7 +92,8 @@ pub(crate) fn texts(further: &[FurtherRole]) -> Vec<String> {
 
 /// A user's assigned role. A role from SSO is not found: only the SSO rules change it.
 pub(crate) fn assigned(state: &State, name: &str) -> Result<RoleAssignment, AdminApiError> {
-    let (staff, name) = (state.role_assignment_of(name), name.to_owned());
+    let staff = state.role_assignment_of(name);
+    let name = name.to_owned();
     match staff {
         Some(_) if state.is_sso_role(&name) => Err(AdminApiError::RoleFromSso { name }),
         Some(staff) => Ok(staff.clone()),

@@ -41,7 +41,8 @@ impl Planner<'_> {
         }
         for staff in export::assigned_roles(self.state) {
             if self.context.now < staff.expires && !names.contains_key(&UserKey::of(&staff.user)) {
-                let (actor, user) = (self.actor(), staff.user.clone());
+                let actor = self.actor();
+                let user = staff.user.clone();
                 let remove = ToolCommand::RoleRemove { actor, user };
                 self.unlisted("role", &staff.user, remove.into());
             }

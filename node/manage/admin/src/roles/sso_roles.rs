@@ -92,7 +92,8 @@ async fn follow_rules(
     account: &ConfirmedAccount,
     expires: Micros,
 ) -> Result<(), AdminApiError> {
-    let (rules, revision) = (&account.provider.rules, account.provider.revision);
+    let rules = &account.provider.rules;
+    let revision = account.provider.revision;
     let may_act = context.replica.read(|state| operations::check_name(state, user).is_ok());
     let (rule, further) = rules.roles_of(context.broker.is_user(user), &account.groups);
     if !may_act || (rule.is_none() && further.is_empty()) {

@@ -19,8 +19,10 @@ use crate::declarative::items::{compared, item};
 /// Any change to a server's definition counts as widening, because the definition decides where
 /// credentials are sent.
 pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> PlanItem {
-    let (old, old_mode) = (state.server(&put.server), state.inventory(put.server));
-    let (old_mode, mode) = (old_mode.on_change, mode.unwrap_or(old_mode.on_change));
+    let old = state.server(&put.server);
+    let old_mode = state.inventory(put.server);
+    let mode = mode.unwrap_or(old_mode.on_change);
+    let old_mode = old_mode.on_change;
     let shown = |upstream, mode| with_limits_in_words(&convert::config(upstream, mode));
     let before = old.map(|old| shown(&old.upstream, old_mode));
     let after = shown(&put.upstream, mode);

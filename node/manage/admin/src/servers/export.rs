@@ -17,7 +17,8 @@ pub(crate) fn servers(
     warnings: &mut Vec<String>,
 ) -> BTreeMap<String, ServerConfig> {
     let servers = state.servers().filter(|one| state.team_of_server(one.id) == team).map(|one| {
-        let (name, on_change) = (&one.name, state.inventory(one.id).on_change);
+        let name = &one.name;
+        let on_change = state.inventory(one.id).on_change;
         let mut config = convert::config(&one.upstream, on_change);
         let hashes = state.accepted_hashes(one.id);
         let has_hashes = !hashes.is_empty() || state.pinned_hashes(one.id).is_some();

@@ -97,7 +97,8 @@ async fn put(
     new: api::ServerNew,
     replaces: Option<(u64, Option<u64>)>,
 ) -> Result<api::Server, AdminApiError> {
-    let (name, stdio) = (new.name.clone(), context.gateway.servers.stdio_settings());
+    let name = new.name.clone();
+    let stdio = context.gateway.servers.stdio_settings();
     if context.replica.read(|state| state.server_by_name(&name).is_none()) {
         crate::teams::operations::check_new_name(context.replica.team(), &name)?;
     }
@@ -193,7 +194,8 @@ fn capped_timeout(context: &AdminContext, upstream: &Upstream) -> Option<String>
 
 /// Warnings about a server's tool inventory.
 pub(crate) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String> {
-    let (Server { id, name, .. }, most) = (server, limits::TOOLS);
+    let Server { id, name, .. } = server;
+    let most = limits::TOOLS;
     let held = held(state, *id);
     let mut warnings = Vec::new();
     if held > 0 {

@@ -68,8 +68,9 @@ pub(crate) async fn begin(
     Path(name): Path<String>,
     JsonBody(mut options): JsonBody<ConnectOptions>,
 ) -> Result<Response, AdminApiError> {
-    let (server, broker, each_owner) =
-        (server(&context, &name).await?, &context.broker, options.each_owner);
+    let server = server(&context, &name).await?;
+    let broker = &context.broker;
+    let each_owner = options.each_owner;
     let target = oauth_target(Route::new(&server.upstream).map_err(AdminApiError::ServerInvalid)?)?;
     if server.upstream.exposes_credentials(true) && server.upstream.plain_http().is_none() {
         return Err(SecretExposure::PlainHttp.into());
@@ -111,8 +112,8 @@ fn await_browser(
     server: Server,
     client: IssuerClient,
 ) -> Result<ConnectBegun, OAuthError> {
-    let (attempt, until) =
-        (AuthorizationAttempt::draw(), context.identity.clock.moment().after(ANSWERED_WITHIN));
+    let attempt = AuthorizationAttempt::draw();
+    let until = context.identity.clock.moment().after(ANSWERED_WITHIN);
     let begun =
         ConnectBegun { address: client.address(&attempt)?, state: Some(attempt.state.clone()) };
     let mut waiting = context.connecting.lock();
@@ -141,7 +142,8 @@ pub(crate) async fn finish(
     Path(name): Path<String>,
     JsonBody(answer): JsonBody<BrowserAnswer>,
 ) -> Result<Response, AdminApiError> {
-    let (id, now) = (server(&context, &name).await?.id, context.identity.clock.moment());
+    let id = server(&context, &name).await?.id;
+    let now = context.identity.clock.moment();
     let wrong = |what| OAuthError::Answer { what };
     let answer = Parameters::parse(answer.query.as_bytes())
         .ok_or_else(|| wrong("has a duplicate parameter"))?;
@@ -170,7 +172,8 @@ async fn store(
     client: &IssuerClient,
     tokens: Option<&Tokens>,
 ) -> Result<(), AdminApiError> {
-    let (store, settings) = (&context.broker.store, &client.settings);
+    let store = &context.broker.store;
+    let settings = &client.settings;
     let mut connector = Connector {
         server: server.id,
         id: new_id().map_err(OAuthError::from)?.0,
@@ -189,7 +192,8 @@ async fn store(
     let put = || -> Result<_, OAuthError> {
         let mut credentials = Vec::new();
         if let Some(secret) = &client.secret {
-            let (name, secret) = (client_secret(&server.id), secret.secret().as_bytes());
+            let name = client_secret(&server.id);
+            let secret = secret.secret().as_bytes();
             credentials.push(context.vault.seal(&admin.0, &name, None, secret, None)?);
         }
         if let Some(tokens) = tokens {

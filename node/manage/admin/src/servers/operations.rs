@@ -38,7 +38,9 @@ pub(crate) fn put(
     stdio: &StdioSettings,
 ) -> Result<PlannedServer, AdminApiError> {
     checks::name("server", &new.name)?;
-    let (old, name, on_change) = (state.server(&id), new.name.clone(), new.on_change);
+    let old = state.server(&id);
+    let name = new.name.clone();
+    let on_change = new.on_change;
     if state.server_by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminApiError::ServerNameTaken { name });
     }
@@ -169,12 +171,14 @@ fn unexpanded(upstream: &Upstream) -> Vec<String> {
     let has_local = |text: &str| ["{env:", "{file:", "{cred:"].iter().any(|it| text.contains(it));
     let has_stored = |text: &str| text.contains("{stored:") || text.contains("{own:");
     let has_variable = |text: &str| placeholders(text).next().is_some() || has_local(text);
-    let (mut places, mut values) = (Vec::new(), upstream.headers());
+    let mut places = Vec::new();
+    let mut values = upstream.headers();
     if upstream.url().is_some_and(has_variable) {
         places.push("the server's URL".to_owned());
     }
     if let Some(stdio) = upstream.stdio() {
-        let (command, environment) = (stdio.command, stdio.environment);
+        let command = stdio.command;
+        let environment = stdio.environment;
         values = environment;
         // A shell expands variables itself, and some servers expand those that they are given.
         let is_script = command.windows(2).any(

@@ -56,7 +56,8 @@ impl Planner<'_> {
 
     fn definition(&mut self, name: &str, id: ServerId, wanted: &ServerConfig) {
         let mode = wanted.on_change.unwrap_or(OnChange::Hold);
-        let (actor, stdio) = (&self.context.actor, &self.context.stdio);
+        let actor = &self.context.actor;
+        let stdio = &self.context.stdio;
         let stored = self.state.server(&id).map(|old| &old.upstream);
         let put = convert::request(name, wanted, mode).and_then(|mut new| {
             // Files that lack the line take back what was stated, but not what was inherited.

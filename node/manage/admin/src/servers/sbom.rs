@@ -26,7 +26,8 @@ const PURL_ESCAPED: &AsciiSet =
 pub(super) async fn export(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let (mut components, mut services) = (Vec::new(), Vec::new());
+    let mut components = Vec::new();
+    let mut services = Vec::new();
     for server in software::inventory(&context) {
         let list = if server.is_stdio { &mut components } else { &mut services };
         let versions = server.current_versions().enumerate();

@@ -133,7 +133,8 @@ pub(crate) async fn recommendation(
     QueryParams(asked): QueryParams<RecommendationParams>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let (mut accepted, mut quarantined) = (Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut quarantined = Vec::new();
     let (server, is_hooks) = context.replica.read(|state| {
         let server = find(state, &name)?;
         for tool in state.tools_of(server.id) {

@@ -41,7 +41,8 @@ impl HolderParams {
     async fn holder(&self, context: &AdminContext) -> Result<SetHolder, AdminApiError> {
         respond::catch_up(context).await?;
         submit::check_version(context, KNOWN_VALUES)?;
-        let (user, grant) = (self.user.as_deref(), self.grant.as_deref());
+        let user = self.user.as_deref();
+        let grant = self.grant.as_deref();
         context.replica.read(|state| operations::holder(state, user, grant))
     }
 
@@ -70,7 +71,8 @@ pub(super) async fn list(
 }
 
 async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, AdminApiError> {
-    let (is_shared, now) = (holder == SetHolder::Shared, respond::now(context));
+    let is_shared = holder == SetHolder::Shared;
+    let now = respond::now(context);
     let texts = context.replica.read(|state| {
         let grants = state.grants_of_holder(holder).filter(|it| it.revoked_at.is_none());
         let used: BTreeSet<_> = grants.filter_map(|grant| grant.policy.as_deref()).collect();
@@ -146,7 +148,9 @@ pub(super) async fn add(
 ) -> Result<Response, AdminApiError> {
     let name = operations::stored_name(context.replica.team(), &name);
     let set = whose.set(&context, &name).await?;
-    let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
+    let holder = set.holder;
+    let now = respond::now(&context);
+    let actor = admin.0.clone();
     let (texts, subject) =
         context.replica.read(|state| (policy_texts(state), holder_name(state, holder)));
     let is_removed =
@@ -163,7 +167,8 @@ pub(super) async fn add(
     }
     let key = context.gateway.value_keys().obtain(holder).await?;
     let seal = move || {
-        let (mut values, mut size) = (Vec::from_iter(checked.values), set.values.len());
+        let mut values = Vec::from_iter(checked.values);
+        let mut size = set.values.len();
         values.retain(|value| {
             let stored = set.values.get(&key.hash(checked.kind, value));
             size += usize::from(stored.is_none());
@@ -196,7 +201,9 @@ pub(super) async fn remove(
     }
     let name = operations::stored_name(context.replica.team(), &name);
     let set = whose.set(&context, &name).await?;
-    let (holder, now, actor) = (set.holder, respond::now(&context), admin.0.clone());
+    let holder = set.holder;
+    let now = respond::now(&context);
+    let actor = admin.0.clone();
     let unknown = || value_unknown(&context, holder, &name);
     let key = context.gateway.value_keys().open(holder)?.ok_or_else(unknown)?;
     let find = move || {

@@ -87,7 +87,9 @@ pub(super) fn kind_named(name: &str) -> Result<ValueKind, AdminApiError> {
 
 pub(super) fn normal_form(kind: ValueKind, text: &str) -> Result<String, AdminApiError> {
     kind.normalize(text).ok_or_else(|| {
-        let (text, name, expected) = (shortened(text), kind.name(), kind.expected());
+        let text = shortened(text);
+        let name = kind.name();
+        let expected = kind.expected();
         invalid(format!("`{text}` is not a value of the kind `{name}`; give {expected}"))
     })
 }
@@ -159,7 +161,8 @@ impl SetSnapshot {
             let future = Some(expiry(text, now)?.at).filter(|at| now < *at);
             future.ok_or_else(|| AdminApiError::Expires { found: shortened(text) })
         });
-        let (mut values, mut errors) = (BTreeSet::new(), Vec::new());
+        let mut values = BTreeSet::new();
+        let mut errors = Vec::new();
         for (at, text) in asked.values.iter().enumerate() {
             match normal_form(kind, text) {
                 Ok(normal) => drop(values.insert(normal)),
@@ -183,9 +186,11 @@ impl SetSnapshot {
         declared: &DeclaredSets,
         asked: Option<&str>,
     ) -> Result<ValueKind, AdminApiError> {
-        let (name, is_shared) = (&self.name, self.holder == SetHolder::Shared);
+        let name = &self.name;
+        let is_shared = self.holder == SetHolder::Shared;
         let asked = asked.map(kind_named).transpose()?;
-        let (kinds, stored) = (declared.kinds(name, is_shared), self.kinds());
+        let kinds = declared.kinds(name, is_shared);
+        let stored = self.kinds();
         if let Some(conflict) = declared.conflict(name, is_shared, asked) {
             let advice = match (kinds.is_empty(), is_shared) {
                 (true, true) => "add `--user` or `--grant`",

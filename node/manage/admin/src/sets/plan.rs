@@ -23,7 +23,8 @@ type WantedValues = BTreeMap<String, Option<WantedExpiry>>;
 
 /// Lets `plan` run before the shared key exists, which only `apply` may create.
 pub(crate) fn placeholder_key() -> ValueKey {
-    let (generation, bytes) = (0, [0; 32]);
+    let generation = 0;
+    let bytes = [0; 32];
     let stored = HolderKey { id: [0; 16], sealed: SealedDayKey { generation, bytes } };
     ValueKey::derive(SetHolder::Shared, stored, PayloadSecret { generation, key: bytes.into() })
 }
@@ -87,7 +88,8 @@ impl Planner<'_> {
     }
 
     fn wanted_values(&mut self, name: &str, kind: ValueKind, config: &SetConfig) -> WantedValues {
-        let (now, mut values) = (self.context.now, WantedValues::new());
+        let now = self.context.now;
+        let mut values = WantedValues::new();
         if config.values.len() + config.expiring.len() > limits::SET_VALUES {
             let message = format!("a set has at most {} values; split it", limits::SET_VALUES);
             self.error(&["sets", name], message);
@@ -134,7 +136,8 @@ impl Planner<'_> {
         let mut unwanted: BTreeSet<_> = set.values.keys().copied().collect();
         let mut by_expiry = BTreeMap::<_, Vec<String>>::new();
         for (value, expiry) in values {
-            let (hash, until) = (key.hash(kind, &value), expiry.map(|it| it.at));
+            let hash = key.hash(kind, &value);
+            let until = expiry.map(|it| it.at);
             unwanted.remove(&hash);
             // A duration never renews a stored value, but it does shorten its life.
             let is_kept = set.values.get(&hash).is_some_and(|stored| match expiry {
@@ -146,7 +149,8 @@ impl Planner<'_> {
             }
         }
         // Removals come first, to make room.
-        let (actor, commands) = (&self.context.actor, &mut self.planned.commands);
+        let actor = &self.context.actor;
+        let commands = &mut self.planned.commands;
         commands.extend(set.remove(actor, key, &Vec::from_iter(unwanted)));
         for (until, values) in by_expiry {
             commands.extend(set.add(actor, key, (kind, until), &values));

@@ -68,7 +68,8 @@ async fn change(
     respond::catch_up(&context).await?;
     let (setting, keys) = context.replica.read(|state| checked(state, &change))?;
     submit::create_keys(&context, &admin, keys).await?;
-    let (actor, title) = (admin.0.clone(), "change payload capture".to_owned());
+    let actor = admin.0.clone();
+    let title = "change payload capture".to_owned();
     let put = Command::CapturePut { actor, setting };
     problem::done(submit::commit(&context, &admin, title, &put).await?)?;
     // A call that follows the response is captured on every node that is responding.

@@ -159,7 +159,8 @@ async fn forget(
     let Some(id) = replica.read(|state| Some(state.scim_user_for(&name)?.id)) else {
         return Err(AdminApiError::OwnerUnknown { name });
     };
-    let (actor, title) = (admin.0.clone(), format!("forget the SCIM user {name}"));
+    let actor = admin.0.clone();
+    let title = format!("forget the SCIM user {name}");
     commit(&context, &admin, title, ScimCommand::Forget { actor, id }).await?;
     show(extract::State(context)).await
 }

@@ -110,7 +110,8 @@ pub(crate) async fn check_provider(
     context: &AdminContext,
     rules: Rules,
 ) -> Result<(), AdminApiError> {
-    let (broker, active) = (&context.broker, context.broker.provider());
+    let broker = &context.broker;
+    let active = context.broker.provider();
     // A team does not set the provider.
     if context.replica.team().is_none()
         && !active.is_ok_and(|old| old.rules.provider == rules.provider)

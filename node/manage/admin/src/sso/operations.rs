@@ -49,7 +49,8 @@ fn put_for_team(
         Rules::of_grants(&grants, stored.pointer("/provider/groups").unwrap_or(&Value::Null))?;
     check_untagged(&rules)?;
     check_groups(view, team, &rules)?;
-    let (actor, team) = (actor.to_owned(), team.to_owned());
+    let actor = actor.to_owned();
+    let team = team.to_owned();
     Ok((TeamCommand::SsoRulesPut { actor, team, rules: grants.to_string() }.into(), rules))
 }
 

@@ -60,7 +60,8 @@ impl Planner<'_> {
         };
         let lists = [document.insert("grants".to_owned(), json!([])), document.remove("roles")];
         if lists.iter().flatten().any(|list| *list != json!([])) {
-            let (actor, text) = (self.actor(), Value::Object(document).to_string());
+            let actor = self.actor();
+            let text = Value::Object(document).to_string();
             let command = match self.context.team.clone() {
                 Some(team) => {
                     TeamCommand::SsoRulesPut { actor, team, rules: "[]".to_owned() }.into()

@@ -33,7 +33,8 @@ pub(crate) fn reach(state: &State, name: &str, new: TeamReach) -> PlanItem {
 pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -> Vec<String> {
     let mut lines = Vec::new();
     for object in objects {
-        let (name, from) = (state.object_name(object).unwrap_or_default(), state.team_of(object));
+        let name = state.object_name(object).unwrap_or_default();
+        let from = state.team_of(object);
         let (kind, more) = match object {
             TeamObject::Server(id) => ("server", of_server(state, *id, objects, (from, to))),
             TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects, to)),

@@ -81,7 +81,9 @@ impl Planner<'_> {
 
     /// Reports what the files have, but may not describe.
     pub(crate) fn check_team_boundary(&mut self) {
-        let (state, wanted, team) = (self.state, self.wanted, self.context.team.as_deref());
+        let state = self.state;
+        let wanted = self.wanted;
+        let team = self.context.team.as_deref();
         if wanted.team.as_deref() != team {
             let message = match team {
                 Some(team) => format!("the files of team `{team}` must say `team: {team}`"),

@@ -70,7 +70,8 @@ pub(crate) async fn show(
     let now = respond::now(&context);
     let owner = context.replica.read(|state| {
         let stored = operations::stored_name(state, &name)?;
-        let (stored, user) = (stored.as_deref(), state.select_user(&name).ok());
+        let stored = stored.as_deref();
+        let user = state.select_user(&name).ok();
         let grants = grants_of(state, user, stored).into_iter();
         let grants = grants.map(|grant| grants::handlers::shown(&context, state, grant));
         let mut credentials =
@@ -156,7 +157,8 @@ pub(crate) async fn remove(
     }
     let tokens = Vec::from_iter(names.iter().flat_map(|it| context.broker.tokens_of_owner(it)));
     let remove = |owner: &String| {
-        let (actor, owner) = (admin.0.clone(), owner.clone());
+        let actor = admin.0.clone();
+        let owner = owner.clone();
         let command = Command::Vault(VaultCommand::OwnerRemove { actor, owner });
         let replica = &context.replica;
         async move { replica.commit(&command).await }

@@ -59,7 +59,8 @@ pub(crate) async fn require_admin_auth(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let (context, needed) = (Arc::clone(&guard.context), guard.needed);
+    let context = Arc::clone(&guard.context);
+    let needed = guard.needed;
     let named = team_choice::named(request.headers());
     let identified = identify(&context, request.method(), request.headers());
     let admitted = async {

@@ -32,9 +32,12 @@ const SIGNED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Uploads while this node is the leader, until the node stops.
 pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
-    let (identity, health) = (&audit_log.identity, &audit_log.gateway.health);
-    let (settings, clock) = (&identity.config.archive, identity.clock);
-    let (mut memory, mut due) = (UploadMemory::default(), None);
+    let identity = &audit_log.identity;
+    let health = &audit_log.gateway.health;
+    let settings = &identity.config.archive;
+    let clock = identity.clock;
+    let mut memory = UploadMemory::default();
+    let mut due = None;
     while settings.url.is_some() && !health.stops_within(CHECK_EVERY).await {
         if !audit_log.cluster.status().leads {
             if due.take().is_some() {
@@ -44,7 +47,8 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
             *identity.deliveries.upload.lock() = None;
             continue;
         }
-        let (began, began_at) = (clock.moment(), clock.wall());
+        let began = clock.moment();
+        let began_at = clock.wall();
         if due.is_some_and(|due| began < due) {
             continue;
         }
@@ -270,8 +274,8 @@ impl UploadRound {
     fn has_evicted_payloads(&self) -> Result<bool, ArchiveError> {
         let node = self.node()?;
         node.refresh_evicted();
-        let (evicted, expired) =
-            (Arc::clone(&node.evicted), expired_before(node.identity.dir.root()));
+        let evicted = Arc::clone(&node.evicted);
+        let expired = expired_before(node.identity.dir.root());
         drop(node);
         Ok(!matches!(evicted.first_payload_file(expired), Ok(None)))
     }
@@ -306,7 +310,8 @@ impl UploadRound {
         let node = self.node()?;
         rollback::check_whole(&node)?;
         let retention_us = node.cluster.read(|state| state.capture().retention_us);
-        let (data, now) = (node.identity.dir.root().to_owned(), node.gateway.replica.now());
+        let data = node.identity.dir.root().to_owned();
+        let now = node.gateway.replica.now();
         drop(node);
         upload(&UploadSource {
             data: &data,

@@ -96,7 +96,8 @@ pub fn cosign(
     asks: &PeerHandlerRegistry,
 ) -> Result<BoxFuture<'static, ()>, DirError> {
     let (offer, sealed) = watch::channel(None);
-    let (seen, failing) = (Arc::clone(&audit_log.cluster), Arc::clone(audit_log));
+    let seen = Arc::clone(&audit_log.cluster);
+    let failing = Arc::clone(audit_log);
     let clock = audit_log.identity.clock;
     let diverged = audit_log.identity.dir.divergence();
     let (cosigner, run) = cosigner(CosignOptions {
@@ -190,7 +191,8 @@ async fn tell_kept(audit_log: Arc<AuditLog>, mut kept: watch::Receiver<u64>) {
 /// are derived from the audit log, so a failure is harmless: the next checkpoint retries.
 async fn write_tiles(audit_log: Arc<AuditLog>) {
     let mut signed = audit_log.signed.subscribe();
-    let (mut tiles, mut reached) = (None, 0);
+    let mut tiles = None;
+    let mut reached = 0;
     loop {
         // Only whole level-0 tiles change the tiles above them, which are the ones that are stored.
         let size = *signed.borrow_and_update() >> TILE_HEIGHT << TILE_HEIGHT;
@@ -340,7 +342,8 @@ pub fn trust_text(audit_log: &AuditLog) -> Option<String> {
             })
             .collect()
     });
-    let (voters, logs) = (voters?, audit_log.cluster.read(log_key_store::trusted)?);
+    let voters = voters?;
+    let logs = audit_log.cluster.read(log_key_store::trusted)?;
     match voters.len() {
         0 => None,
         // The log key and the node key are on one machine, and an auditor's report must say so.

@@ -42,10 +42,12 @@ struct EvictionProgress {
 
 /// Runs until the node stops.
 pub async fn evict_regularly(audit_log: Arc<AuditLog>) {
-    let (identity, health) = (&audit_log.identity, &audit_log.gateway.health);
+    let identity = &audit_log.identity;
+    let health = &audit_log.gateway.health;
     let keep = identity.config.archive.keep_local;
     let pause = keep.map_or(RETRY_EVICTION_AFTER, |it| it.min(RETRY_EVICTION_AFTER));
-    let (mut progress, mut retry_at) = (EvictionProgress::default(), None);
+    let mut progress = EvictionProgress::default();
+    let mut retry_at = None;
     for check in 0_u64.. {
         if health.stops_within(CHECK_EVERY).await {
             return;
@@ -76,7 +78,8 @@ pub async fn evict_regularly(audit_log: Arc<AuditLog>) {
 
 /// On the leader, commits a new boundary if one is due.
 async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
-    let (cluster, keep) = (&audit_log.cluster, audit_log.identity.config.archive.keep_local);
+    let cluster = &audit_log.cluster;
+    let keep = audit_log.identity.config.archive.keep_local;
     let Some(keep) = keep.filter(|_| cluster.status().leads) else {
         return Ok(());
     };
@@ -92,12 +95,14 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     if !is_possible || !(payloads.complete || payloads.lacking > 0) {
         return Ok(());
     }
-    let (log, now) = (audit_log.identity.dir.log(), audit_log.gateway.replica.now());
+    let log = audit_log.identity.dir.log();
+    let now = audit_log.gateway.replica.now();
     let boundary = move |log: &Path, age: Duration| {
         let age = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
         dir::begins_at(log, Micros(now.0.saturating_sub(age)))
     };
-    let (folder, overdue) = (log.clone(), keep.saturating_add(keep / OVERDUE_DIVISOR));
+    let folder = log.clone();
+    let overdue = keep.saturating_add(keep / OVERDUE_DIVISOR);
     if tokio::task::spawn_blocking(move || boundary(&folder, overdue)).await?? <= from {
         return Ok(());
     }
@@ -125,7 +130,8 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
 async fn follow(audit_log: &AuditLog, progress: &mut EvictionProgress) -> EvictionResult<()> {
     let done = progress.done;
     let news = audit_log.cluster.read(|state| {
-        let (evicted, pruned) = (&state.evicted()?.boundary, state.pruned());
+        let evicted = &state.evicted()?.boundary;
+        let pruned = state.pruned();
         let both = (pruned.map_or(0, |pruned| pruned.before), evicted.before);
         let size = state.head().map(Head::size)?;
         (both != done).then(|| (both, size, evicted.clone(), pruned.cloned()))
@@ -137,7 +143,8 @@ async fn follow(audit_log: &AuditLog, progress: &mut EvictionProgress) -> Evicti
         progress.told = (boundary.before, size);
     }
     audit_log.refresh_evicted();
-    let (evicted, log) = (Arc::clone(&audit_log.evicted), audit_log.identity.dir.log());
+    let evicted = Arc::clone(&audit_log.evicted);
+    let log = audit_log.identity.dir.log();
     let is_all_pruned = both.0 >= both.1;
     let prepare = move || -> EvictionResult<()> {
         // A node that joined later has no hashes of its own for where the retained log begins.
@@ -158,7 +165,8 @@ async fn follow(audit_log: &AuditLog, progress: &mut EvictionProgress) -> Evicti
 }
 
 async fn delete_copies(audit_log: &AuditLog, boundary: Pruned) -> EvictionResult<()> {
-    let (log, before) = (audit_log.identity.dir.log(), boundary.before);
+    let log = audit_log.identity.dir.log();
+    let before = boundary.before;
     let held_from = audit_log.cluster.old_segments().held_from();
     let list = move || {
         let mut old = dir::segments(&log)?;
@@ -176,7 +184,8 @@ async fn delete_copies(audit_log: &AuditLog, boundary: Pruned) -> EvictionResult
         retention::archive(audit_log, before).await?;
     }
     for (segment, next) in old.iter().copied().zip(old.iter().skip(1).chain([&before])) {
-        let (evicted, log) = (Arc::clone(&audit_log.evicted), audit_log.identity.dir.log());
+        let evicted = Arc::clone(&audit_log.evicted);
+        let log = audit_log.identity.dir.log();
         background::run("eviction", move || evicted.compare_segment(&log, segment)).await??;
         if !is_cut_off {
             delete_segments(audit_log, *next, None).await?;
@@ -202,8 +211,10 @@ async fn delete_segments(
     boundary: Option<Pruned>,
 ) -> EvictionResult<()> {
     let _one_at_a_time = audit_log.deleting.lock().await;
-    let (dir, old) = (&audit_log.identity.dir, audit_log.cluster.old_segments());
-    let (log, summaries) = (dir.log(), dir.call_summaries());
+    let dir = &audit_log.identity.dir;
+    let old = audit_log.cluster.old_segments();
+    let log = dir.log();
+    let summaries = dir.call_summaries();
     let mut extent = audit_log.evicted.extent();
     extent.local_from = before;
     audit_log.evicted.advance(extent);
@@ -231,10 +242,12 @@ async fn delete_payloads(audit_log: &AuditLog, before: u64) -> EvictionResult<u6
     let Some((open, size)) = audit_log.cluster.read(open) else {
         return Ok(0);
     };
-    let (log, payloads) = (audit_log.identity.dir.log(), audit_log.cluster.payloads().clone());
+    let log = audit_log.identity.dir.log();
+    let payloads = audit_log.cluster.payloads().clone();
     let delete = move || {
         let needed = first_needed_file(&log, before, size)?;
-        let (below, mut deleted) = (needed.map_or(0, |needed| needed.file.min(open)), 0);
+        let below = needed.map_or(0, |needed| needed.file.min(open));
+        let mut deleted = 0;
         for file in payload_files(&log)?.into_iter().filter(|it| *it < below) {
             deleted += u64::from(payloads.remove(file, u64::MAX)?);
         }

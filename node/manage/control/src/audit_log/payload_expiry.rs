@@ -57,7 +57,8 @@ pub async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
     let since = |then: Moment| Duration::from_micros(clock.moment().micros_since(then));
     let mut log_time = (Micros(0), clock.moment());
     let mut searched: Option<(Moment, (u64, Duration))> = None;
-    let (mut needed, mut has_warned) = (None, false);
+    let mut needed = None;
+    let mut has_warned = false;
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let Some(inputs) = audit_log.cluster.read(|state| ExpiryInputs::of(state, at_least)) else {
             continue;
@@ -74,7 +75,8 @@ pub async fn delete_expired(audit_log: Arc<AuditLog>, at_least: Duration) {
         }
         searched = Some((clock.moment(), terms));
         let cutoff = cutoff(&inputs, since(log_time.1), clock.wall());
-        let (log, payloads) = (audit_log.whole_log(), audit_log.cluster.payloads().clone());
+        let log = audit_log.whole_log();
+        let payloads = audit_log.cluster.payloads().clone();
         let search = move || expire(&log, &payloads, &inputs, cutoff, needed);
         let found = tokio::task::spawn_blocking(search).await;
         match found.unwrap_or_else(|panicked| Err(panicked.into())) {
@@ -119,7 +121,8 @@ fn expire(
         Some(known) => Some(known),
         None => first_needed_file(log, first, inputs.size)?,
     };
-    let (mut deleted, below) = (0_u64, needed.map_or(0, |needed| needed.file));
+    let mut deleted = 0_u64;
+    let below = needed.map_or(0, |needed| needed.file);
     for file in files.into_iter().take_while(|file| *file < below) {
         // The open file may have received a payload since the state was read.
         let open = Some(inputs.open).filter(|open| open.file == file);

@@ -93,11 +93,9 @@ async fn is_archived(audit_log: &AuditLog, before: u64, done: &mut PruneProgress
 }
 
 async fn prune(audit_log: &AuditLog, before: u64, done: &mut PruneProgress) {
-    let (log, old, stopping) = (
-        audit_log.identity.dir.log(),
-        audit_log.cluster.old_segments(),
-        audit_log.gateway.health.stopping.clone(),
-    );
+    let log = audit_log.identity.dir.log();
+    let old = audit_log.cluster.old_segments();
+    let stopping = audit_log.gateway.health.stopping.clone();
     let summaries = audit_log.identity.dir.call_summaries();
     let _one_at_a_time = audit_log.deleting.lock().await;
     let pruned = tokio::task::spawn_blocking(move || {
@@ -134,11 +132,9 @@ async fn prune(audit_log: &AuditLog, before: u64, done: &mut PruneProgress) {
 }
 
 async fn thin_checkpoints(audit_log: &AuditLog) {
-    let (log, now, stopping) = (
-        audit_log.identity.dir.log(),
-        audit_log.identity.clock.wall(),
-        audit_log.gateway.health.stopping.clone(),
-    );
+    let log = audit_log.identity.dir.log();
+    let now = audit_log.identity.clock.wall();
+    let stopping = audit_log.gateway.health.stopping.clone();
     let thin = move || dir::thin_checkpoints(&log, now, || !stopping.is_cancelled());
     match tokio::task::spawn_blocking(thin).await {
         Ok(Ok(0)) => {}

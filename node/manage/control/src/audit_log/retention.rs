@@ -64,9 +64,11 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
     let Some(folder) = &audit_log.identity.config.archive.dir else {
         return Ok(());
     };
-    let (folder, data) = (PathBuf::from(folder), audit_log.identity.dir.root().to_owned());
+    let folder = PathBuf::from(folder);
+    let data = audit_log.identity.dir.root().to_owned();
     let result = if audit_log.cluster.reach().borrow().whole {
-        let (stopping, archive) = (audit_log.gateway.health.stopping.clone(), folder.clone());
+        let stopping = audit_log.gateway.health.stopping.clone();
+        let archive = folder.clone();
         let copy = move || archive::archive(&data, &archive, before, || !stopping.is_cancelled());
         let copied = background::run("archive", copy).await;
         copied.unwrap_or_else(|error| Err(SegmentCopyError::Io(folder, error)))
@@ -89,7 +91,8 @@ fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
 
 /// On the leader, prunes expired records once a day. Runs until the node stops.
 pub async fn prune_daily(audit_log: Arc<AuditLog>) {
-    let (clock, mut last_attempt) = (audit_log.identity.clock, None);
+    let clock = audit_log.identity.clock;
+    let mut last_attempt = None;
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let now = audit_log.gateway.replica.now();
         let (due, terms) = audit_log.cluster.read(|state| {

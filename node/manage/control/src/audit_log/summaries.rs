@@ -16,7 +16,8 @@ const NEW_RECORDS_MIN: u64 = 10_000;
 
 /// Runs until the node stops.
 pub async fn keep_up(audit_log: Arc<AuditLog>) {
-    let (mut last_size, mut last_segment) = (0, 0);
+    let mut last_size = 0;
+    let mut last_segment = 0;
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let size = audit_log.cluster.read(|state| state.head().map_or(0, Head::size));
         let is_whole = audit_log.cluster.reach().borrow().whole;

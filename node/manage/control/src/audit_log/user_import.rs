@@ -90,7 +90,8 @@ fn commands(directory: &UserDirectory) -> Vec<UserCommand> {
             deleted_on: None,
         })
     });
-    let (users, grants) = (Vec::from_iter(users), Vec::from_iter(grants));
+    let users = Vec::from_iter(users);
+    let grants = Vec::from_iter(grants);
     let users = users.chunks(IMPORTED).map(|chunk| (chunk.to_vec(), Vec::new()));
     let grants = grants.chunks(IMPORTED).map(|chunk| (Vec::new(), chunk.to_vec()));
     let chunks = users.chain(grants).map(|(users, grants)| UserCommand::Import { users, grants });

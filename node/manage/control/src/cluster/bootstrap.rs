@@ -81,7 +81,8 @@ struct BootstrappingNode<'a> {
 
 /// Checks that `[bootstrap]` would work for this node. Blocks.
 pub fn check(settings: &Config) -> Result<(), BootstrapError> {
-    let (bootstrap, name) = (&settings.bootstrap, &settings.node.name);
+    let bootstrap = &settings.bootstrap;
+    let name = &settings.node.name;
     if settings.node.id != 0 || !settings.cluster.origin.is_empty() {
         return Err(BootstrapError::Identity);
     }
@@ -141,7 +142,8 @@ impl BootstrappingNode<'_> {
     /// the cluster.
     async fn wait(&self) -> Result<Option<Welcome>, BootstrapError> {
         let quic = self.answer_greetings().await?;
-        let (clock, mut logged) = (Clock::default(), None);
+        let clock = Clock::default();
+        let mut logged = None;
         let welcome = loop {
             let (reason, pause) = match self.round().await {
                 Ok(welcome) => break welcome,
@@ -173,13 +175,16 @@ impl BootstrappingNode<'_> {
         let found = tokio::net::lookup_host(address.to_string()).await;
         let listen: Option<SocketAddr> = found.ok().and_then(|mut found| found.next());
         let listen = listen.ok_or_else(|| BootstrapError::Listen(address.clone()))?;
-        let (cluster, now) = ([0; 16], Clock::default().wall());
-        let (authority, key) = (Authority::generate(cluster, now)?, PeerKey::generate()?);
+        let cluster = [0; 16];
+        let now = Clock::default().wall();
+        let authority = Authority::generate(cluster, now)?;
+        let key = PeerKey::generate()?;
         let certificate = authority.issue(1, &key.proved(), now, CERTIFICATE_LIFE)?;
         let ca = authority.certificate();
         let identity = PeerIdentity::new(cluster, 1, key, &certificate, vec![ca.clone()])?;
-        let (secret, name, ca) =
-            (self.secret.clone(), self.joiner.name.to_owned(), ca.fingerprint());
+        let secret = self.secret.clone();
+        let name = self.joiner.name.to_owned();
+        let ca = ca.fingerprint();
         let on_join: JoinHook = Arc::new(move |_from, request| {
             let greeting = Greeting::parse(&request);
             let greeting = greeting.ok_or_else(|| "this node is not a member yet".to_owned());
@@ -199,7 +204,8 @@ impl BootstrappingNode<'_> {
         let others: Vec<_> =
             bootstrap.members().filter(|(name, _)| *name != self.joiner.name).collect();
         let answers = join_all(others.iter().map(|(name, at)| self.greet(name, at))).await;
-        let (mut reasons, mut pause) = (Vec::new(), RETRY_PAUSE);
+        let mut reasons = Vec::new();
+        let mut pause = RETRY_PAUSE;
         for ((name, at), answer) in others.iter().zip(answers) {
             let reason = match answer {
                 Ok(None) => continue,
@@ -235,7 +241,8 @@ impl BootstrappingNode<'_> {
     async fn greet(&self, name: &str, at: &Address) -> Result<Option<Fingerprint>, String> {
         let greeting = self.secret.greeting();
         let request = serde_json::to_vec(&greeting).map_err(|error| error.to_string())?;
-        let (at, clock) = (at.to_string(), clock());
+        let at = at.to_string();
+        let clock = clock();
         let asked = ask_to_join(&at, None, request.into(), &clock, ANSWERED_WITHIN).await;
         let answered = asked.map_err(|error| error.to_string())?;
         let ca = answered.authority.fingerprint();

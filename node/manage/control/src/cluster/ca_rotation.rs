@@ -242,7 +242,8 @@ fn answer(probe: &NodeStatusProbe, from: NodeId, message: &[u8]) -> Bytes {
 /// Performs one step on this node. Durable on return. Blocks.
 fn take(probe: &NodeStatusProbe, step: AuthorityStep, text: &str) -> Result<(), AuthorityError> {
     let identity = &probe.identity;
-    let (dir, origin) = (&identity.dir, &identity.config.cluster.origin);
+    let dir = &identity.dir;
+    let origin = &identity.config.cluster.origin;
     let authority = Authority::from_pem(cluster_id(origin), text)?;
     let new = authority.certificate();
     let is_new = |other: &CaCertificate| other.fingerprint() == new.fingerprint();

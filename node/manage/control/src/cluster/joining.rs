@@ -330,7 +330,8 @@ async fn let_in(
         return Err("the cluster CA is being rotated; try again".to_owned());
     }
     // Check the version before the token is consumed.
-    let (speaks, cluster) = (request.speaks, entrance.replica.read(State::version));
+    let speaks = request.speaks;
+    let cluster = entrance.replica.read(State::version);
     if speaks < cluster {
         return Err(format!(
             "the cluster is at version {cluster}, but the joining node supports only version \
@@ -340,7 +341,8 @@ async fn let_in(
     let text = Zeroizing::new(request.token);
     let (proved, (id, hash), _turn) = if let Some(proof) = text.strip_prefix(secret::PROOF_PREFIX) {
         let proved = prove(&request.public, &request.proof, secret::PROOF_PREFIX.as_bytes())?;
-        let (admission, key) = (entrance.admission()?, proved.public());
+        let admission = entrance.admission()?;
+        let key = proved.public();
         admission.check(&request.name, &key, proof)?;
         let turn = entrance.turn.lock().await;
         (proved, admission.place(&request.name, &key).await?, Some(turn))

@@ -243,7 +243,8 @@ impl SecretAdmission<'_> {
         if let Some(token) = used {
             return Ok((token.id, true));
         }
-        let (admitted, listed) = (state.highest_node(), self.identity.config.bootstrap.nodes.len());
+        let admitted = state.highest_node();
+        let listed = self.identity.config.bootstrap.nodes.len();
         if !usize::try_from(admitted).is_ok_and(|admitted| admitted < listed) {
             return Err(format!(
                 "the cluster has already admitted the {listed} nodes of `bootstrap.nodes`; to \
@@ -273,7 +274,8 @@ mod tests {
     #[test]
     fn a_response_is_valid_only_for_its_greeting_node_and_ca() {
         let secret = ClusterSecret(Zeroizing::new([1; 32]));
-        let (greeting, ca) = (secret.greeting(), Fingerprint([7; 32]));
+        let greeting = secret.greeting();
+        let ca = Fingerprint([7; 32]);
         let answer = secret.answer(&greeting, "a", false, ca).unwrap();
         assert_eq!(secret.read_answer(&greeting, "a", ca, &answer), Ok(false));
         // A replay, another node, a relay with its own certificate, and a changed answer.

@@ -27,7 +27,8 @@ impl Dir {
             stored(hashes);
             Ok::<_, DirError>(())
         };
-        let (mut both, new) = (self.admin_hashes()?, (token.id(), token.hash()));
+        let mut both = self.admin_hashes()?;
+        let new = (token.id(), token.hash());
         if both.0.len() >= ADMINS_MAX {
             let in_file = read_token(&self.path(ADMIN_TOKEN), TokenClass::Admin).ok();
             let in_file = in_file.map(|token| token.id());

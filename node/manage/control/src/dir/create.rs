@@ -52,7 +52,8 @@ impl DataDirBuilder {
     /// As [`DataDirBuilder::begin`], but first removes what a killed restore has left. Hold the
     /// returned file until the directory is finished.
     pub fn begin_restore(root: &Path, name: &str) -> Result<(Self, fs::File), DirError> {
-        let (dir, path) = (Dir::at(root), root.join(RESTORING));
+        let dir = Dir::at(root);
+        let path = root.join(RESTORING);
         let abandoned = fs::File::open(&path).ok().filter(|mark| mark.try_lock().is_ok());
         if abandoned.is_some() && !dir.is_initialized()? {
             drop(Self { dir: Dir::at(root), made_root: false, keep: false });

@@ -101,7 +101,8 @@ impl Dir {
     /// node, and for a node from before clustering. If only one exists, the directory has lost a
     /// file. That is an error, because recreating both would start a different cluster.
     pub fn make_peer_keys(&self, config: &Config, now: Micros) -> Result<(), DirError> {
-        let (authority, identity) = (self.path(AUTHORITY), self.path(IDENTITY));
+        let authority = self.path(AUTHORITY);
+        let identity = self.path(IDENTITY);
         match (authority.exists(), identity.exists()) {
             (true, true) => return Ok(()),
             (false, false) if config.node.id == 1 => {}

@@ -25,8 +25,10 @@ pub(super) fn check(
     probe: &NodeStatusProbe,
     reports: &BTreeMap<NodeId, NodeReport>,
 ) -> Vec<Diagnosis> {
-    let (status, now) = (probe.cluster.status(), probe.identity.clock.wall());
-    let (mut found, mut answered) = (Vec::new(), Vec::new());
+    let status = probe.cluster.status();
+    let now = probe.identity.clock.wall();
+    let mut found = Vec::new();
+    let mut answered = Vec::new();
     for (id, member) in &status.members {
         let name = member.peer.name.as_str();
         let Some(report) = reports.get(id) else {
@@ -169,7 +171,8 @@ fn check_capture(name: &str, report: &NodeReport, now: Micros) -> Vec<Diagnosis>
 }
 
 fn check_archive(probe: &NodeStatusProbe, name: &str, report: &NodeReport) -> Option<Diagnosis> {
-    let (upload, identity) = (report.upload.as_ref()?, &probe.identity);
+    let upload = report.upload.as_ref()?;
+    let identity = &probe.identity;
     let lag = Duration::from_micros(identity.clock.wall().0.saturating_sub(upload.complete_us));
     let why = match &upload.error {
         Some(error) => error,

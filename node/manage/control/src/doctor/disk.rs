@@ -36,7 +36,8 @@ fn age_seconds(dir: &Dir, now: Micros) -> Option<u64> {
 
 pub(super) fn check_latency(dir: &Dir) -> Option<Diagnosis> {
     let measure = || {
-        let (mut file, clock) = (tempfile::tempfile_in(dir.root())?, Clock::default());
+        let mut file = tempfile::tempfile_in(dir.root())?;
+        let clock = Clock::default();
         let mut micros = [0; SYNCS];
         for took in &mut micros {
             file.write_all(&[0; 4096])?;
@@ -72,10 +73,12 @@ pub(super) fn check_space(dir: &Dir, config: &Config, now: Micros) -> Option<Dia
         }
     };
     let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-    let (free, reserve) = (bytes(disk.f_bavail), config.limits.reserve_of(bytes(disk.f_blocks)));
+    let free = bytes(disk.f_bavail);
+    let reserve = config.limits.reserve_of(bytes(disk.f_blocks));
     let remedy = "enlarge the disk, or delete old records with `tollbook audit prune`";
     let Some(usable) = free.checked_sub(reserve) else {
-        let (free, reserve) = (approximate_size(free), approximate_size(reserve));
+        let free = approximate_size(free);
+        let reserve = approximate_size(reserve);
         let message = format!(
             "{free} are free, less than `limits.disk_reserve` ({reserve}), so calls are refused; \
              {remedy}"

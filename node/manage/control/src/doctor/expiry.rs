@@ -7,7 +7,8 @@ use crate::oauth_expiry::connection_expiry;
 use tollbook_api::Diagnosis;
 
 pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
-    let (now, mut found) = (gateway.clock.wall(), Vec::new());
+    let now = gateway.clock.wall();
+    let mut found = Vec::new();
     let servers: Vec<_> = gateway.replica.read(|state| state.servers().cloned().collect());
     for server in servers {
         let expiry = gateway.replica.read(|state| connection_expiry(state, &server.id));

@@ -159,6 +159,8 @@ pub async fn unreachable(gateway: &Gateway, name: &str, upstream: &Upstream) -> 
         "; check that it runs, its URL, DNS, the firewall and `upstream.proxy`"
     };
     // Without the path, which may hold a key.
-    let (host, port, why) = (target.host(), target.port(), with_causes(&failure));
+    let host = target.host();
+    let port = target.port();
+    let why = with_causes(&failure);
     Some(format!("server `{name}` cannot be reached at {host}:{port}: {why}{remedy}"))
 }

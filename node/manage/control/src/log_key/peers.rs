@@ -78,7 +78,8 @@ async fn answer(identity: Arc<Identity>, request: LogKeyRequest) -> Result<LogKe
             store(identity, epoch, key.map_err(|error| error.to_string())?).await
         }
         LogKeyRequest::Test { key, plugin_key } => {
-            let (key, plugin_key) = (parse(&key)?, Some(plugin_key));
+            let key = parse(&key)?;
+            let plugin_key = Some(plugin_key);
             identity.log_keys.test(&LogKeyRef { key, plugin_key }).await
         }
     };
@@ -120,7 +121,8 @@ pub(super) async fn prepare_all(
         }
         ask(members, *node, request).await
     });
-    let (mut voters, mut confirmed) = (0_usize, 0_usize);
+    let mut voters = 0_usize;
+    let mut confirmed = 0_usize;
     for ((node, member), answer) in status.members.iter().zip(join_all(answers).await) {
         voters += usize::from(member.voter);
         match answer {
@@ -140,7 +142,8 @@ pub(super) async fn prepare_all(
 /// rotation fetches the key from a member. Must start after the node has caught up.
 pub async fn keep_current(audit_log: Arc<AuditLog>) {
     let mut changes = audit_log.cluster.replica().changes(|topic| *topic == Topic::Cluster);
-    let (health, mut has_warned) = (&audit_log.gateway.health, false);
+    let health = &audit_log.gateway.health;
+    let mut has_warned = false;
     loop {
         let followed = follow_state(&audit_log);
         match health.stopping.run_until_cancelled(followed).await {

@@ -73,7 +73,8 @@ async fn prepare(
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(&mut *seed).map_err(|_| LogKeyError::Random)?;
         let made = LogKey::from_seed(origin, &seed).map_err(|_| LogKeyError::Random)?;
-        let (key, private) = (made.verifier(), made.to_secret_text().to_string());
+        let key = made.verifier();
+        let private = made.to_secret_text().to_string();
         peers::store(Arc::clone(identity), epoch, made).await?;
         let request = LogKeyRequest::Store { epoch, private };
         return Ok((LogKeyRef { key, plugin_key }, request));

@@ -62,7 +62,8 @@ impl CheckpointSigner for NodeCheckpointSigner {
                 let lines = covered.map(|change| key_change::line(&change.signatures));
                 (key_at(state, checkpoint.size), lines.collect::<String>())
             });
-            let (key, body) = (key?, checkpoint.body());
+            let key = key?;
+            let body = checkpoint.body();
             let signing = self.keys.sign(&key, &body);
             let signed = self.ended.run_until_cancelled(signing).await?;
             match (&signed, self.is_failing.swap(signed.is_err(), Ordering::Relaxed)) {

@@ -23,7 +23,8 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
 pub(super) async fn run(senders: &Senders, destination: &Destination) {
-    let (mut pauses, mut bytes) = (RetryPauses::default(), BATCH_BYTES);
+    let mut pauses = RetryPauses::default();
+    let mut bytes = BATCH_BYTES;
     loop {
         let Err(error) = send(senders, destination, &mut bytes, &mut pauses).await;
         if error.status == Some(StatusCode::PAYLOAD_TOO_LARGE) && bytes > 1 {
@@ -41,7 +42,8 @@ async fn send(
     bytes: &mut usize,
     pauses: &mut RetryPauses,
 ) -> Result<Infallible, DeliveryError> {
-    let (settings, identity) = (&destination.settings, &senders.audit_log.identity);
+    let settings = &destination.settings;
+    let identity = &senders.audit_log.identity;
     let folder = identity.config.monitoring.export_dir.as_deref().map(Path::new);
     let mut sink = EventSink::new(&senders.client, (&destination.name, settings), folder)?;
     let encoding = EventEncoding {
@@ -52,17 +54,20 @@ async fn send(
     };
     let mut confirmed = senders.position(destination);
     let mut reader = ExportReader::new(senders.audit_log.whole_log(), encoding, confirmed);
-    let (mut commit_at, mut has_sent) = (identity.clock.moment(), false);
+    let mut commit_at = identity.clock.moment();
+    let mut has_sent = false;
     loop {
         let end = senders.audit_log.cluster.read(|state| state.head().map_or(0, Head::size));
-        let (before, size) = (reader.next_record(), *bytes);
+        let before = reader.next_record();
+        let size = *bytes;
         let batch;
         (reader, batch) = blocking(move || {
             let batch = reader.batch(end, size);
             (reader, batch)
         })
         .await?;
-        let (batch, credential) = (batch?, senders.credential(settings)?);
+        let batch = batch?;
+        let credential = senders.credential(settings)?;
         has_sent |= !batch.body.is_empty();
         let sent = sink.send(batch, credential.as_ref().map(SecretValue::as_bytes)).await;
         if let Ok(Some(position)) = sent

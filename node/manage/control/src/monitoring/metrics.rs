@@ -30,7 +30,8 @@ const SYNC_BUCKET_FIRST: usize = 7;
 
 /// The text of `/metrics`. Blocks.
 pub fn text(senders: &Senders, findings: &[Diagnosis]) -> String {
-    let (audit_log, mut scrape) = (&*senders.audit_log, Scrape::default());
+    let audit_log = &*senders.audit_log;
+    let mut scrape = Scrape::default();
     audit_log.gateway.scrape(&mut scrape);
     let unknown = senders.counts.lock().last_unknown;
     scrape.time(&table::UNKNOWN_OUTCOME, &[], unknown.map(Micros));
@@ -83,7 +84,8 @@ fn limits(audit_log: &AuditLog, scrape: &mut Scrape) {
 }
 
 fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
-    let (status, reasons) = (audit_log.cluster.status(), audit_log.gateway.health.unready());
+    let status = audit_log.cluster.status();
+    let reasons = audit_log.gateway.health.unready();
     scrape.flag(&table::READY, &[], reasons.is_empty());
     for reason in &reasons {
         scrape.flag(&table::NOT_READY, &[reason], true);

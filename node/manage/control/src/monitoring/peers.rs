@@ -22,7 +22,8 @@ pub async fn watch(gateway: Arc<Gateway>) {
         silent.retain(|id, _| status.leads && status.members.contains_key(id));
         let others = status.members.iter().filter(|(id, _)| **id != status.node);
         for (id, member) in others.filter(|_| status.leads) {
-            let (checks, node) = (silent.entry(*id).or_default(), &*member.peer.name);
+            let checks = silent.entry(*id).or_default();
+            let node = &*member.peer.name;
             if member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY) {
                 if std::mem::take(checks) >= SILENT_CHECKS {
                     tracing::info!(node, "a member is responding again");

@@ -70,7 +70,8 @@ impl Senders {
         settings: &DestinationSettings,
         notification: &Notification,
     ) -> Result<(), DeliveryError> {
-        let (credential, log) = (self.credential(settings)?, self.log_id());
+        let credential = self.credential(settings)?;
+        let log = self.log_id();
         let credential = credential.as_ref().map_or(&[][..], SecretValue::as_bytes);
         let webhook = Webhook { settings, log };
         Box::pin(webhook.send(&self.client, credential, notification)).await

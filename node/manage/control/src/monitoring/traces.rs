@@ -78,7 +78,8 @@ async fn send(senders: &Senders, calls: &[TracedCall]) -> Result<Bytes, Delivery
     let names = senders.audit_log.cluster.read(|state| SpanNames::of(state, calls));
     let body = encode_spans(&senders.audit_log.identity.config.node.name, &names, calls);
     let body = Bytes::from(body.map_err(|error| DeliveryError::caused("cannot encode", &error))?);
-    let (mut pauses, mut attempts) = (RetryPauses::default(), 1);
+    let mut pauses = RetryPauses::default();
+    let mut attempts = 1;
     loop {
         let error = match post(senders, body.clone()).await {
             Ok(response) => return Ok(response),
@@ -98,14 +99,16 @@ async fn post(senders: &Senders, body: Bytes) -> Result<Bytes, DeliveryError> {
     let settings = &senders.audit_log.identity.config.monitoring;
     let base = settings.traces_endpoint.as_deref().unwrap_or_default();
     let base = base.trim_end_matches('/').trim_end_matches(PATH);
-    let (url, mut headers) = (format!("{base}{PATH}"), HeaderMap::new());
+    let url = format!("{base}{PATH}");
+    let mut headers = HeaderMap::new();
     let target = if settings.traces_headers.is_empty() {
         receiver_target(&url, None)?
     } else {
         confidential_target(&url, None)?
     };
     for header in settings.traces_headers.iter().flat_map(|it| FixedHeader::parse(it)) {
-        let (no_grant, used) = (GrantId([0; 12]), (&mut Vec::new(), &mut Vec::new()));
+        let no_grant = GrantId([0; 12]);
+        let used = (&mut Vec::new(), &mut Vec::new());
         let value = senders.secrets.fill(header.value(), &no_grant, used).await;
         let value = value.map_err(|error| DeliveryError::caused("`traces.headers`", &error))?;
         headers.append(header.name(), value);

@@ -75,7 +75,8 @@ impl SharedScan {
 
 /// Runs until it is dropped.
 pub(super) async fn run(senders: &Senders, destination: &Destination, shared: &SharedScan) {
-    let (mut pauses, mut sent) = (RetryPauses::default(), SentKeys::new());
+    let mut pauses = RetryPauses::default();
+    let mut sent = SentKeys::new();
     let name = destination.settings.credential.as_deref().unwrap_or("");
     loop {
         let version = senders.vault.version(name, None);
@@ -108,7 +109,8 @@ async fn send_due(
     shared: &SharedScan,
     sent: &mut SentKeys,
 ) -> Result<(), DeliveryError> {
-    let (settings, position) = (&destination.settings, senders.position(destination));
+    let settings = &destination.settings;
+    let position = senders.position(destination);
     let scan = shared.covering(senders, Micros(position.next)).await;
     let EventScan { now, log_time, .. } = *scan;
     let mut due = scan.events.due(destination, Micros(position.next));

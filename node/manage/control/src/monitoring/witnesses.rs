@@ -24,7 +24,8 @@ const AHEAD_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until it is dropped.
 pub(super) async fn run(senders: &Arc<Senders>, destination: &Destination) {
-    let (mut pauses, mut witnessed) = (RetryPauses::default(), 0);
+    let mut pauses = RetryPauses::default();
+    let mut witnessed = 0;
     let mut signed = senders.audit_log.signed.subscribe();
     while signed.wait_for(|size| *size > witnessed).await.is_ok() {
         match cosign(senders, destination).await {

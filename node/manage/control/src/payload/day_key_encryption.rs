@@ -19,7 +19,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// Encrypts plaintext day keys while this node is the leader. Runs until the node stops.
 pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
-    let (health, mut has_warned) = (&gateway.health, false);
+    let health = &gateway.health;
+    let mut has_warned = false;
     loop {
         let sealing = Box::pin(seal_all(&vault, &gateway.members));
         if gateway.members.status().leads

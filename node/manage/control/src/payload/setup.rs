@@ -55,7 +55,8 @@ impl CaptureSetup {
     }
 
     async fn wait_for_secret(&self) {
-        let (health, mut has_warned) = (&self.gateway.health, false);
+        let health = &self.gateway.health;
+        let mut has_warned = false;
         while self.gateway.replica.read(State::payload_generation).is_none() {
             if let Some(Err(error)) = health.stopping.run_until_cancelled(self.step()).await
                 && !std::mem::replace(&mut has_warned, true)

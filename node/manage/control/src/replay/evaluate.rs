@@ -257,7 +257,8 @@ impl<'p> Replayer<'p> {
         let Some(test) = &rule.values else {
             return rule.limit.is_none().then_some("it depends on `seen` or `ask`");
         };
-        let (grant, mut test) = (call.grant.as_bytes().try_into().map(GrantId), test.clone());
+        let grant = call.grant.as_bytes().try_into().map(GrantId);
+        let mut test = test.clone();
         if let Some(team) = &self.subject.team {
             test.move_to_team(team);
         }

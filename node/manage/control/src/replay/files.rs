@@ -43,7 +43,8 @@ fn push_row(rows: &mut Vec<u8>, index: u64, sealed: &[u8]) {
 /// The rows up to the first that is damaged.
 pub(super) fn read_rows(mut from: impl Read) -> impl Iterator<Item = (u64, Vec<u8>)> {
     std::iter::from_fn(move || {
-        let (mut index, mut length) = ([0; 8], [0; 4]);
+        let mut index = [0; 8];
+        let mut length = [0; 4];
         from.read_exact(&mut index).and_then(|()| from.read_exact(&mut length)).ok()?;
         let length = Some(u32::from_le_bytes(length) as usize)
             .filter(|length| *length <= 2 * ARGUMENTS_BYTES_MAX)?;
@@ -125,7 +126,8 @@ impl LegacyArgumentFiles {
             .iter()
             .flat_map(|(name, blocks)| blocks.iter().map(move |block| (*name, block)));
         let mut unread: Vec<_> = blocks.filter(|(_, block)| is_wanted(block)).collect();
-        let (mut read, mut rows) = (HashMap::new(), Vec::new());
+        let mut read = HashMap::new();
+        let mut rows = Vec::new();
         for index in wanted {
             for (name, block) in unread.extract_if(.., |(_, block)| block.indexes.contains(index)) {
                 let bytes = self.read(name, block).unwrap_or_default();

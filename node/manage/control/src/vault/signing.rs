@@ -72,7 +72,8 @@ impl Vault {
         from: Micros,
     ) -> Result<(), RotateError> {
         self.begin_data_key(members, actor).await?;
-        let (name, key) = (signing_key_name(from), JwsKey::generate().ok_or(VaultError::Random)?);
+        let name = signing_key_name(from);
+        let key = JwsKey::generate().ok_or(VaultError::Random)?;
         for _ in 0..TRIES {
             let put = self.seal(actor, &name, None, key.as_bytes(), None)?;
             self.replica.commit(&Command::Vault(VaultCommand::CredentialPut(put))).await?;

@@ -223,11 +223,13 @@ pub(super) fn gateway(
     call_threads: &CallThreads,
 ) -> (Arc<Gateway>, Arc<TokenBroker>, ReceiverParts) {
     let Identity { config, dir, clock, .. } = &**identity;
-    let (replica, members) = (cluster.replica().clone(), cluster.members().clone());
+    let replica = cluster.replica().clone();
+    let members = cluster.members().clone();
     let stamps = Arc::clone(stamps);
     let health = Health::new(config.node.id, replica.clone(), members.clone(), stamps);
     let tasks = TaskTracker::new();
-    let (trust, secrets) = (trust(), Secrets::new(*clock, dir.root()));
+    let trust = trust();
+    let secrets = Secrets::new(*clock, dir.root());
     let limits = PoolLimits {
         connect: config.deadlines.connect,
         connections: config.limits.upstream_connections,

@@ -17,7 +17,8 @@ pub(super) async fn listen(
         return Ok((None, sso));
     };
     let listener = bind(&wanted.to_string()).await?;
-    let (address, has_tls) = (address(&listener)?, config.tls.certificate.is_some());
+    let address = address(&listener)?;
+    let has_tls = config.tls.certificate.is_some();
     if !has_tls && !address.ip().is_loopback() && !config.http.plain_from_others {
         return Err(NodeError::Plain { address });
     }

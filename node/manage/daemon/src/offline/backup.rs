@@ -277,7 +277,8 @@ struct RecordedAccess {
 /// Finds the signed record of this state, which follows the records that the state includes.
 /// Returns how many signed changes are newer than the state.
 fn find_record(root: &Path, file: &StateFile, report: &Report) -> Result<u64, BackupError> {
-    let (mut is_found, mut changes) = (false, 0);
+    let mut is_found = false;
+    let mut changes = 0;
     let records = Records::open(root, size(&file.state));
     for record in records.map_err(|source| io_error(root, source))? {
         let (index, record) = record?;

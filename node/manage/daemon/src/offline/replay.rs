@@ -295,7 +295,8 @@ impl<'a> StateReplay<'a> {
     }
 
     fn set_two_person(&mut self, setting: TwoPersonMode) -> Result<(), ReplayError> {
-        let (actor, reason) = (ACTOR.to_owned(), Some(ACTOR.to_owned()));
+        let actor = ACTOR.to_owned();
+        let reason = Some(ACTOR.to_owned());
         if self.state.two_person() != setting {
             self.run(ConsoleCommand::Force { actor, setting, reason });
         }

@@ -29,7 +29,8 @@ impl TokenBroker {
         (id, issued): (&str, Micros),
         claims: &Claims,
     ) -> Result<AssertedAccount, OAuthError> {
-        let (given, claims) = (&provider.rules.provider, UserClaims(vec![claims.clone()]));
+        let given = &provider.rules.provider;
+        let claims = UserClaims(vec![claims.clone()]);
         let subject = Subject { issuer: given.issuer.clone(), id: id.to_owned() };
         let name_of = |state: &State| state.user_of_account(&subject)?.names.last().cloned();
         let known_name = self.store.replica.read(name_of);
@@ -68,7 +69,8 @@ impl TokenBroker {
         server: ServerId,
         owner: &str,
     ) -> bool {
-        let (name, rules) = (self.server_name(&server), &provider.rules);
+        let name = self.server_name(&server);
+        let rules = &provider.rules;
         let mut for_groups = rules.grants.iter().enumerate().filter(|(_, rule)| {
             (server == ServerId::ALL || rule.server == name)
                 && rule.groups.as_ref().is_some_and(|all| !all.is_empty())

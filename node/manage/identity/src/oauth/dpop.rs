@@ -79,7 +79,8 @@ mod tests {
         let key = JwsKey::parse(&JwsKey::generate().unwrap()).unwrap();
         let proof = prove(&key, &Method::POST, URL, Some("t"), NOW).unwrap();
         let mut headers = HeaderMap::from_iter([(DPOP, proof.clone())]);
-        let (target, expired) = (Err(SenderFault::ProofTarget), Err(SenderFault::ProofExpired));
+        let target = Err(SenderFault::ProofTarget);
+        let expired = Err(SenderFault::ProofExpired);
         for (method, url, token, seconds, wanted) in [
             (Method::POST, "https://GATE.example:443/mcp/shop?a", "t", 59, Ok(key.id())),
             (Method::GET, URL, "t", 0, target),

@@ -129,7 +129,8 @@ impl Provider {
         redirect: String,
         secret: Option<String>,
     ) -> Result<IssuerClient, OAuthError> {
-        let (metadata, given) = (self.published().await?.metadata.clone(), &self.rules.provider);
+        let metadata = self.published().await?.metadata.clone();
+        let given = &self.rules.provider;
         let mut parameters = given.parameters.clone();
         // Google issues a refresh token for this parameter, and rejects `offline_access`.
         if is_same_issuer(&given.issuer, GOOGLE) {
@@ -175,7 +176,8 @@ impl Provider {
         tokens: &mut Tokens,
         attempt: &AuthorizationAttempt,
     ) -> Result<IdentifiedUser, OAuthError> {
-        let (given, refused) = (&self.rules.provider, |why| OAuthError::IdToken { why });
+        let given = &self.rules.provider;
+        let refused = |why| OAuthError::IdToken { why };
         let token = tokens.id_token.as_ref().ok_or_else(|| refused("it is missing"))?;
         let mut claims = UserClaims(vec![self.verify(token).await?]);
         if claims.text("nonce") != Some(&attempt.nonce) {

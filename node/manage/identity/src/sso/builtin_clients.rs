@@ -64,8 +64,8 @@ impl AuthorizationServer {
         asked: &Parameters,
         headers: &HeaderMap,
     ) -> SsoRouteResult {
-        let (provider, text) =
-            (self.broker.provider()?, asked.get("redirect_uri").unwrap_or_default());
+        let provider = self.broker.provider()?;
+        let text = asked.get("redirect_uri").unwrap_or_default();
         if self.broker.store.replica.read(|state| {
             state.version()
                 < if matches!(own, BuiltinClient::Login) { CHANGE_SETS } else { CONSOLE }

@@ -55,7 +55,8 @@ impl AuthorizationServer {
     }
 
     async fn take_sso_user(&self, flow: &Flow, answer: &Parameters) -> SsoRouteResult {
-        let (provider, store) = (self.broker.provider()?, &self.broker.store);
+        let provider = self.broker.provider()?;
+        let store = &self.broker.store;
         if !matches!(&flow.step, FlowStep::Provider(at) if *at == provider.rules.provider.issuer) {
             return Err(lost());
         }
@@ -110,7 +111,8 @@ impl AuthorizationServer {
     /// Checks the SSO rules. A user who has a grant with a static token may connect an account for
     /// it regardless of the rules.
     fn check_access(&self, flow: &Flow, sso_user: &IdentifiedUser) -> Result<(), Rejected> {
-        let (name, owner) = (self.broker.server_name(&flow.server), &sso_user.owner);
+        let name = self.broker.server_name(&flow.server);
+        let owner = &sso_user.owner;
         let replica = &self.broker.store.replica;
         if replica.read(|state| state.is_suspended(owner)) {
             return Err(OAuthError::Suspended.into());
@@ -167,7 +169,8 @@ impl AuthorizationServer {
         flow: &Flow,
         sso_user: &IdentifiedUser,
     ) -> Result<Option<(AuthorizationCode, Response<Bytes>)>, Rejected> {
-        let (store, owner) = (&self.broker.store, sso_user.owner.clone());
+        let store = &self.broker.store;
+        let owner = sso_user.owner.clone();
         let each_owner = store
             .replica
             .read(|state| state.connector(&flow.server).is_some_and(|one| one.each_owner));
@@ -196,7 +199,9 @@ impl AuthorizationServer {
         let FlowStep::Issuer { ticket, connector } = &flow.step else {
             return Err(lost());
         };
-        let (store, server, connector) = (&self.broker.store, flow.server, *connector);
+        let store = &self.broker.store;
+        let server = flow.server;
+        let connector = *connector;
         let (client, present) = self.broker.server_client(&server)?;
         if present.id != connector {
             return Err(OAuthError::Changed.into());

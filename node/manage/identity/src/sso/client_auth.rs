@@ -123,7 +123,8 @@ impl AuthorizationServer {
         let issuers = &self.probe.gateway.issuers;
         let verified = issuers.verify(assertion.as_bytes(), IssuerUse::Client).await;
         let verified = verified.map_err(|it| jwt_rejected(it.fault, rejected))?;
-        let (id, claims) = (&verified.proof.subject, &verified.claims);
+        let id = &verified.proof.subject;
+        let claims = &verified.claims;
         if claims.get("iss").is_none_or(|issuer| issuer != id) {
             return Err(rejected("its `iss` must be the client ID"));
         }

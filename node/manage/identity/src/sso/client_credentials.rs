@@ -68,7 +68,8 @@ impl AuthorizationServer {
         })?;
         let key = self.proven_key(headers, None).await?;
         let server = self.requested_server(form)?.unwrap_or(ServerId::ALL);
-        let (store, now) = (&self.broker.store, self.broker.store.now());
+        let store = &self.broker.store;
+        let now = self.broker.store.now();
         let expires = store.replica.read(|state| check_grant(state, grant, server, now))?;
         let until = after(now, ACCESS_FOR.min(self.broker.sso.access_max));
         let until = expires.map_or(until, |expires| expires.min(until));

@@ -122,7 +122,8 @@ impl AuthorizationServer {
         let client = serde_json::from_slice::<ClientMetadata>(body);
         let client =
             client.map_err(|_| wrong("a registration must be JSON with `redirect_uris`"))?;
-        let (name, all) = (client.name(), client.redirect_uris.into_iter());
+        let name = client.name();
+        let all = client.redirect_uris.into_iter();
         let (addresses, refused): (Vec<_>, Vec<_>) =
             all.partition(|text| allowed(text, &provider.rules).is_some());
         let refused = refused.iter().take(NAMED_MAX);

@@ -133,7 +133,8 @@ impl AuthorizationServer {
         if sealed.len() > PARTS_MAX * COOKIE_BYTES_MAX {
             return None;
         }
-        let ((prefix, secure), life) = (self.cookie_form(), life.as_secs());
+        let (prefix, secure) = self.cookie_form();
+        let life = life.as_secs();
         for (number, part) in sealed.as_bytes().chunks(COOKIE_BYTES_MAX).enumerate() {
             let name = part_name(&flow.attempt.state, number);
             let value = str::from_utf8(part).ok().filter(|_| life > 0).unwrap_or_default();
@@ -148,7 +149,8 @@ impl AuthorizationServer {
 
     /// This browser's sign-ins in progress, newest first, each with the number of its cookies.
     fn flows(&self, headers: &HeaderMap) -> Vec<(Flow, usize)> {
-        let (now, (prefix, _)) = (self.broker.store.now(), self.cookie_form());
+        let now = self.broker.store.now();
+        let (prefix, _) = self.cookie_form();
         let lines = headers.get_all(COOKIE).iter();
         let cookies: BTreeMap<&str, &str> = lines
             .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))

@@ -105,7 +105,8 @@ impl AuthorizationServer {
         // A confidential client may send an ID-JAG again. A public client proves nothing else, so
         // a copy would be as good as the original.
         if !request.client.is_confidential {
-            let (id, claims) = (&request.jag.proof.issuer, &request.jag.claims);
+            let id = &request.jag.proof.issuer;
+            let claims = &request.jag.claims;
             self.use_assertion(&format!("id-jag {id}"), claims, rejected).await?;
         }
         self.begin_asserted(&provider, request, access).await
@@ -206,7 +207,9 @@ impl AuthorizationServer {
         provider: &Provider,
         request: &IdJagRequest,
     ) -> Result<AssertedAccess, Rejected> {
-        let (broker, jag, server) = (&self.broker, &request.jag, request.server);
+        let broker = &self.broker;
+        let jag = &request.jag;
+        let server = request.server;
         let account =
             broker.asserted_account(provider, (&jag.proof.subject, request.issued), &jag.claims);
         let account = account.map_err(about_user)?;
@@ -218,7 +221,8 @@ impl AuthorizationServer {
             )
         })?;
         self.check_name(&owner, &account.subject).map_err(|error| rejected(&error.why))?;
-        let (replica, now) = (&broker.store.replica, broker.store.now());
+        let replica = &broker.store.replica;
+        let now = broker.store.now();
         if replica.read(|state| state.is_suspended(&owner)) {
             return Err(rejected(&OAuthError::Suspended.to_string()));
         }
@@ -252,8 +256,10 @@ impl AuthorizationServer {
         request: IdJagRequest,
         access: AssertedAccess,
     ) -> SsoRouteResult {
-        let (store, id) = (&self.broker.store, SignInId(random_id()?));
-        let (token, now) = (self.keys.next(id, &random_text()).access, store.now());
+        let store = &self.broker.store;
+        let id = SignInId(random_id()?);
+        let token = self.keys.next(id, &random_text()).access;
+        let now = store.now();
         let rules = &provider.rules;
         let until = after(now, rules.access.min(self.broker.sso.access_max));
         let tokens = TokenPair {
@@ -263,7 +269,8 @@ impl AuthorizationServer {
             until,
             rules: provider.revision,
         };
-        let (server, is_bound) = (request.server, request.key.is_some());
+        let server = request.server;
+        let is_bound = request.key.is_some();
         let command = OAuthCommand::Asserted(Box::new(command(id, request, access, tokens)?));
         let result = store.commit(command).await?;
         if result == CommandResult::Unauthorised(Unauthorised::Expired) {
@@ -287,8 +294,11 @@ fn command(
     access: AssertedAccess,
     tokens: TokenPair,
 ) -> Result<AssertedSignIn, OAuthError> {
-    let (client, server, ends) = (request.client, request.server, tokens.until);
-    let (mut policy, mut parts) = (String::new(), Vec::new());
+    let client = request.client;
+    let server = request.server;
+    let ends = tokens.until;
+    let mut policy = String::new();
+    let mut parts = Vec::new();
     for (allowed, name) in access.servers {
         if allowed == server {
             policy = name;

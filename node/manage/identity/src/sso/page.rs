@@ -30,7 +30,8 @@ pub(super) fn consent(
     let facts = facts
         .iter()
         .map(|(label, fact)| format!("<dt>{label}</dt><dd><bdi>{}</bdi></dd>", escaped(fact)));
-    let (facts, state) = (facts.collect::<String>(), escaped(state));
+    let facts = facts.collect::<String>();
+    let state = escaped(state);
     let body = format!(
         r#"<dl>{facts}{select}</dl>
 <p>Continue only if you started this request yourself.

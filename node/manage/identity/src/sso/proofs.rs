@@ -29,7 +29,8 @@ impl AuthorizationServer {
         headers: &HeaderMap,
         sign_in: Option<SignInId>,
     ) -> Result<Option<String>, Rejected> {
-        let (replica, is_required) = (&self.broker.store.replica, self.broker.sso.require_dpop);
+        let replica = &self.broker.store.replica;
+        let is_required = self.broker.sso.require_dpop;
         let bound = match sign_in {
             Some(id) => {
                 self.catch_up().await?;

@@ -25,7 +25,8 @@ impl RateLimit {
     }
 
     pub(super) fn take(&self) -> Result<(), Rejected> {
-        let (mut used, now) = (self.used.lock(), self.clock.moment());
+        let mut used = self.used.lock();
+        let now = self.clock.moment();
         let next = now.max(*used).after(self.each);
         if next.left(now) > SECOND {
             return Err(Rejected::new(

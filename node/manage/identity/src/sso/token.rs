@@ -114,7 +114,9 @@ impl AuthorizationServer {
         }
         self.check_resource(form, code.server)?;
         let admission = self.broker.admit(&code.owner, code.server, store.now()).await?;
-        let (id, proof, grant) = (code.id, code.proof, GrantId(random_id()?));
+        let id = code.id;
+        let proof = code.proof;
+        let grant = GrantId(random_id()?);
         let tokens = self.keys.next(id, &random_text());
         let command = |terms| match key {
             Some(key) => SenderCommand::Redeem { key, id, proof, grant, terms }.into(),
@@ -162,7 +164,9 @@ impl AuthorizationServer {
         client: Option<[u8; 32]>,
         token: &Token,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
-        let (store, id, presented) = (&self.broker.store, SignInId(token.id()), token.hash());
+        let store = &self.broker.store;
+        let id = SignInId(token.id());
+        let presented = token.hash();
         let sign_in = self.sign_in_of(token, client).await?;
         let sign_in = sign_in
             .ok_or_else(|| invalid("this sign-in has ended or belongs to another client"))?;
@@ -227,7 +231,8 @@ impl AuthorizationServer {
         admission: Admission,
         command: impl FnOnce(SignInTerms) -> Command,
     ) -> Result<Option<Response<Bytes>>, Rejected> {
-        let (store, until) = (&self.broker.store, admission.access_ends);
+        let store = &self.broker.store;
+        let until = admission.access_ends;
         if server == ServerId::ALL && !self.set_servers(&admission).await? {
             return Ok(None);
         }

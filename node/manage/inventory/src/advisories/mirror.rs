@@ -83,7 +83,8 @@ fn is_hidden(name: &str) -> bool {
 /// Visits every advisory at or below `path`.
 pub(super) fn visit(path: &Path, visitor: &mut dyn MirrorVisitor) {
     let before = visitor.count();
-    let (mut pending, mut folders) = (vec![path.to_owned()], HashSet::new());
+    let mut pending = vec![path.to_owned()];
+    let mut folders = HashSet::new();
     while let Some(next) = pending.pop() {
         let name = next.to_string_lossy();
         let visited = fs::metadata(&next).and_then(|metadata| {
@@ -197,7 +198,8 @@ fn visit_zip(
     let mut buffer = vec![0; rawzip::MAX_CENTRAL_DIRECTORY_RECORD_SIZE];
     let mut local_buffer = buffer.clone();
     let archive = ZipArchive::from_file(file, &mut buffer).map_err(io::Error::other)?;
-    let (mut entries, mut count) = (archive.entries(&mut buffer), 0);
+    let mut entries = archive.entries(&mut buffer);
+    let mut count = 0;
     while let Some(header) = entries.next_entry().map_err(io::Error::other)? {
         count += 1;
         let path = String::from_utf8_lossy(header.file_path().as_bytes());
@@ -243,7 +245,8 @@ fn visit_tar(name: &str, reader: impl Read, visitor: &mut dyn MirrorVisitor) -> 
             }
         })?;
         headers.left.set(u64::MAX);
-        let (path, kind) = (entry.path_bytes().into_owned(), entry.header().entry_type());
+        let path = entry.path_bytes().into_owned();
+        let kind = entry.header().entry_type();
         // A hard link repeats an earlier entry.
         if !kind.is_dir() && !kind.is_hard_link() {
             visit_entry(name, &String::from_utf8_lossy(&path), visitor, || {

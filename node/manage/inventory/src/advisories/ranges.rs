@@ -110,7 +110,9 @@ fn in_range<'a>(
     order: Ecosystem,
     version: &str,
 ) -> Result<Exposure<'a>, String> {
-    let (mut events, mut limits, mut is_unlimited) = (Vec::new(), Vec::new(), false);
+    let mut events = Vec::new();
+    let mut limits = Vec::new();
+    let mut is_unlimited = false;
     for event in &range.events {
         match bound(event)? {
             (RangeBound::Limit, text) if text.contains('*') => is_unlimited = true,

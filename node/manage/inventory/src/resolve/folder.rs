@@ -119,7 +119,9 @@ impl OpenFolder {
     /// The path of an existing file or folder without links, with this folder as the root.
     pub(super) fn real_path(&self, path: &Path) -> Option<PathBuf> {
         let reversed = |path: &Path| Vec::from_iter(path.iter().rev().map(OsStr::to_owned));
-        let (mut real, mut rest, mut links) = (PathBuf::from("/"), reversed(path), 0);
+        let mut real = PathBuf::from("/");
+        let mut rest = reversed(path);
+        let mut links = 0;
         while let Some(name) = rest.pop() {
             if name == "/" {
                 real = name.into();

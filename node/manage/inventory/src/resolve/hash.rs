@@ -36,7 +36,9 @@ pub(super) fn is_excluded(path: &Path) -> bool {
 
 /// The regular files at and below `start`, relative to `base`.
 pub(super) fn files_below(base: &OpenFolder, start: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut pending, mut seen) = (Vec::new(), vec![start.to_owned()], 0);
+    let mut files = Vec::new();
+    let mut pending = vec![start.to_owned()];
+    let mut seen = 0;
     while let Some(path) = pending.pop() {
         if base.has_file(&path) {
             files.push(path);
@@ -69,7 +71,8 @@ pub(super) fn of_files(base: &OpenFolder, mut files: Vec<PathBuf>) -> io::Result
         key.add(path, &base.open(path)?.metadata()?);
     }
     key.cached(|| {
-        let (mut list, mut left) = (Sha256::new(), PACKAGE_BYTES_MAX);
+        let mut list = Sha256::new();
+        let mut left = PACKAGE_BYTES_MAX;
         for path in &files {
             let hash = contents(base, &base.open(path)?, &mut left)?;
             list.update(base16ct::lower::encode_string(&hash));
@@ -81,7 +84,8 @@ pub(super) fn of_files(base: &OpenFolder, mut files: Vec<PathBuf>) -> io::Result
 
 /// The hash of one file. `root` only supplies the deadline.
 pub(super) fn of_file(root: &OpenFolder, file: &File) -> io::Result<[u8; 32]> {
-    let (mut key, mut left) = (CacheKey::default(), PACKAGE_BYTES_MAX);
+    let mut key = CacheKey::default();
+    let mut left = PACKAGE_BYTES_MAX;
     key.add(Path::new(""), &file.metadata()?);
     key.cached(|| contents(root, file, &mut left))
 }
@@ -90,7 +94,9 @@ fn contents(base: &OpenFolder, file: &File, left: &mut u64) -> io::Result<[u8; 3
     // The files of `/proc` have the size 0, so none of their content is read.
     let size = file.metadata()?.len();
     *left = left.checked_sub(size).ok_or(io::ErrorKind::FileTooLarge)?;
-    let (mut file, mut hash, mut buffer) = (file.take(size), Sha256::new(), vec![0; 64 << 10]);
+    let mut file = file.take(size);
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; 64 << 10];
     loop {
         base.check_deadline()?;
         match file.read(&mut buffer)? {

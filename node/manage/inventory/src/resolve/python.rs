@@ -155,7 +155,8 @@ fn distributions<'p>(
     process: &'p ServerProcess<'p>,
     site: &Path,
 ) -> impl Iterator<Item = Distribution<'p>> + use<'p> {
-    let (names, site) = (process.root.names(site).unwrap_or_default(), site.to_owned());
+    let names = process.root.names(site).unwrap_or_default();
+    let site = site.to_owned();
     let names = names.into_iter().filter_map(|name| name.into_string().ok());
     names
         .filter(|name| name.ends_with(".dist-info") || name.ends_with(".egg-info"))

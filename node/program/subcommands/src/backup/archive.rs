@@ -33,7 +33,8 @@ pub(crate) fn unpack(input: impl Read) -> Result<(TempDir, PathBuf), UnpackError
         .prefix("tollbook-restore-")
         .permissions(Permissions::from_mode(0o700))
         .tempdir()?;
-    let (mut archive, mut roots) = (Archive::new(input), Vec::new());
+    let mut archive = Archive::new(input);
+    let mut roots = Vec::new();
     for entry in archive.entries()? {
         let mut entry = entry?;
         let kind = entry.header().entry_type();

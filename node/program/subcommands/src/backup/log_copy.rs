@@ -34,7 +34,8 @@ pub(crate) fn update(
     let added = later.segments.into_iter().filter(|it| Some(*it) > last);
     parts.segments.extend(added);
     let newest = parts.checkpoint.as_deref().ok_or(BackupError::Short)?;
-    let (first, end) = (parts.segments.first().copied(), size_of_note(newest)?);
+    let first = parts.segments.first().copied();
+    let end = size_of_note(newest)?;
     if !extend_last_segment(client, root, &parts.segments, end)? {
         let what = "the node's audit log has changed during the download".to_owned();
         return Err(BackupError::StateDiffers { what }.into());

@@ -96,7 +96,8 @@ fn copy(
     tell: &mut impl FnMut(&str),
 ) -> Result<(), CreateError> {
     let mut held = PayloadFiles::open(root);
-    let (mut run, mut told): (Vec<PayloadRef>, _) = (Vec::new(), None);
+    let mut run: Vec<PayloadRef> = Vec::new();
+    let mut told: _ = None;
     for record in Records::open(root, records.start).map_err(|source| io_error(root, source))? {
         let (index, record) = record.map_err(BackupError::from)?;
         if index >= records.end {
@@ -129,7 +130,8 @@ fn fetch(client: &AdminClient, root: &Path, run: &[PayloadRef]) -> Result<(), Cr
     };
     let length = end_of(last).saturating_sub(first.at);
     let [file, at, bytes] = [first.file, first.at, length].map(|number| number.to_string());
-    let (mut received, limit) = (Vec::new(), usize::try_from(length).unwrap_or(0));
+    let mut received = Vec::new();
+    let limit = usize::try_from(length).unwrap_or(0);
     client.bytes::<ClientError>(&["backup", "payloads", &file, &at, &bytes], |piece| {
         received.extend_from_slice(piece);
         received.truncate(limit);

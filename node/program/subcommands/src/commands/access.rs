@@ -84,7 +84,8 @@ pub(super) fn run(command: AccessSubcommand, output: Output) -> Result<Exit, Fai
 fn review(args: AccessReviewArgs, output: Output) -> Result<Exit, Failure> {
     let client = args.node.client()?;
     let format = args.format.unwrap_or_else(|| output.into());
-    let (mut next, mut rows) = (Some(String::new()), Vec::new());
+    let mut next = Some(String::new());
+    let mut rows = Vec::new();
     while let Some(after) = next {
         let query = [("after", &*after), ("unused_for", &*args.unused_for)];
         let page: ReviewPage = client.query(&["access", "rows"], &query)?;
@@ -99,7 +100,8 @@ fn review(args: AccessReviewArgs, output: Output) -> Result<Exit, Failure> {
         ListFormat::Csv => {
             out::bytes(CSV_HEADER.as_bytes())?;
             for row in &rows {
-                let (cells, idle) = (cells(row), row.idle_since.as_deref().unwrap_or_default());
+                let cells = cells(row);
+                let idle = row.idle_since.as_deref().unwrap_or_default();
                 let cells = cells.iter().map(String::as_str).chain([idle, "", ""]);
                 csv_line(&Vec::from_iter(cells))?;
             }
@@ -159,7 +161,8 @@ fn decide(args: AccessDecideArgs, output: Output) -> Result<Exit, Failure> {
         Some(file) => read_file(file)?,
         None => named.collect(),
     };
-    let (client, mut receipt) = (args.node.client()?, ReviewReceipt::default());
+    let client = args.node.client()?;
+    let mut receipt = ReviewReceipt::default();
     for batch in decisions.chunks(REVIEW_DECISIONS_MAX) {
         let done = receipt.results.len();
         let submission = ReviewSubmission {

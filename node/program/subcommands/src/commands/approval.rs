@@ -160,7 +160,8 @@ fn follow(
     mut all: Vec<AskedCall>,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let (mut printed, mut is_away) = (BTreeSet::new(), false);
+    let mut printed = BTreeSet::new();
+    let mut is_away = false;
     loop {
         for request in all.iter().filter(|one| {
             one.status == "waiting" && !printed.contains(&(one.id.clone() + &one.call))
@@ -186,10 +187,8 @@ fn follow(
 }
 
 fn cells(one: &AskedCall) -> Vec<String> {
-    let (owner, approvals) = (
-        out::or_dash(one.owner.as_deref()),
-        format!("{}/{}", one.approvers.len(), one.approver_count),
-    );
+    let owner = out::or_dash(one.owner.as_deref());
+    let approvals = format!("{}/{}", one.approvers.len(), one.approver_count);
     [
         &one.id,
         &one.status,
@@ -291,7 +290,9 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
 /// Replaces each long run of white space in JSON with its length, because such a run could push the
 /// rest of a value off the screen.
 fn without_padding(json: &str) -> String {
-    let (mut shown, mut run, mut count) = (String::new(), String::new(), 0);
+    let mut shown = String::new();
+    let mut run = String::new();
+    let mut count = 0;
     let mut letters = json.chars();
     loop {
         let letter = letters.next();

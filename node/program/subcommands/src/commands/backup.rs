@@ -355,7 +355,8 @@ pub(super) fn create_cluster(
     replayed: Replayed,
     output: Output,
 ) -> Result<(), Failure> {
-    let (former, opens) = (origin(backup), restore.key()?);
+    let former = origin(backup);
+    let opens = restore.key()?;
     let owner = former.split("/tollbook/").next().unwrap_or_default();
     let mut config = first_node_config(restore.origin.as_deref().unwrap_or(owner))?;
     config.listen = listen(restore.listen, restore.admin, restore.peer, restore.advertise_peer)?;

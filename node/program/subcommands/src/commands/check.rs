@@ -114,7 +114,8 @@ pub(super) fn run(command: CheckSubcommand, output: Output) -> Result<Exit, Fail
             note(&format!("next: tollbook check test {} --good FILE --bad FILE", options.name));
         }
         CheckSubcommand::Set { mut options, without } => {
-            let (client, path) = (take(&mut options.node).client()?, [ROUTE, &options.name]);
+            let client = take(&mut options.node).client()?;
+            let path = [ROUTE, &options.name];
             let CheckStatus { revision, settings: mut config, .. } = client.get(&path)?;
             let drops = |setting: &str| without.iter().any(|it| it == setting);
             config.credential.take_if(|_| drops("credential"));
@@ -164,7 +165,8 @@ fn sample(path: &Path) -> Result<CheckSample, Failure> {
 }
 
 fn cells(check: &CheckStatus) -> Vec<String> {
-    let (settings, policies) = (&check.settings, check.policies.join(", "));
+    let settings = &check.settings;
+    let policies = check.policies.join(", ");
     vec![
         check.name.clone(),
         if settings.record_only { "record-only" } else { "enforce" }.to_owned(),

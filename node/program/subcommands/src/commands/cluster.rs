@@ -167,7 +167,8 @@ fn status(node: NodeArgs, output: Output) -> Result<(), Failure> {
 fn row(node: &ClusterNode) -> Vec<String> {
     let number = |number: Option<u64>| out::or_dash(number.map(|n| n.to_string()).as_deref());
     let sync = node.sync.map(|sync| {
-        let (p50, p99) = (millis(sync.p50_us), millis(sync.p99_us));
+        let p50 = millis(sync.p50_us);
+        let p99 = millis(sync.p99_us);
         format!("<{p50}/<{p99} ms")
     });
     let clock = node.clock_ahead_us.map(|ahead| {

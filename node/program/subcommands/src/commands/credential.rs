@@ -195,7 +195,8 @@ fn set(set: CredentialSetArgs, output: Output) -> Result<(), Failure> {
     let value = CredentialValue { value: value.to_string() };
     let body = serde_json::to_vec(&value).unwrap_or_default();
     let client = set.node.client()?;
-    let (path, owner) = (["credentials", &set.name], set.owner.as_deref());
+    let path = ["credentials", &set.name];
+    let owner = set.owner.as_deref();
     let kept: CredentialSet = client.send_for_owner(Method::PUT, &path, owner, body.into())?;
     match output {
         Output::Table => out::line(&format!(
@@ -260,7 +261,8 @@ pub(super) fn owner(command: UserSubcommand, output: Output) -> Result<Exit, Fai
             out::list(output, &all, &heads, user_cells)?;
         }
         UserSubcommand::Rename { user, to } => {
-            let (path, rename) = (["owners", &user.name, "rename"], UserRename { name: to });
+            let path = ["owners", &user.name, "rename"];
+            let rename = UserRename { name: to };
             let done: UserChanged = user.node.client()?.send(Method::POST, &path, &rename)?;
             let said = format!("{} to {}", user.name, done.name);
             out::object(output, &done, &[("renamed", said)])?;

@@ -118,7 +118,8 @@ pub(super) fn done(object: &ObjectName, what: &str, output: Output) -> Result<()
 }
 
 fn add(args: DestinationAddArgs, output: Output) -> Result<(), Failure> {
-    let (client, kind) = (args.node.client()?, args.kind);
+    let client = args.node.client()?;
+    let kind = args.kind;
     let existing: Vec<DestinationStatus> = client.get(&[ROUTE])?;
     if !args.replace && existing.iter().any(|one| one.name == args.name) {
         return Err(Failure::Argument {

@@ -223,8 +223,8 @@ pub(super) fn run(grant: GrantCommand, output: Output) -> Result<Exit, Failure> 
             show(&set(grant, server, &GrantChange { policy, isolated }, unlisted)?, output)?;
         }
         GrantCommand::AddServer { grant, server, policy, prefix, unlisted } => {
-            let (path, new) =
-                (["grants", &grant.name, "servers"], GrantServerNew { server, policy, prefix });
+            let path = ["grants", &grant.name, "servers"];
+            let new = GrantServerNew { server, policy, prefix };
             show(
                 &grant.node.client()?.with_unlisted(unlisted).send(Method::POST, &path, &new)?,
                 output,
@@ -282,7 +282,8 @@ fn list(asked: GrantListArgs, output: Output) -> Result<(), Failure> {
 }
 
 fn bind(grant: GrantNameArgs, binding: BindingArgs, output: Output) -> Result<(), Failure> {
-    let (path, binding) = (["grants", &grant.name, "binding"], GrantBinding::from(binding));
+    let path = ["grants", &grant.name, "binding"];
+    let binding = GrantBinding::from(binding);
     show(&grant.node.client()?.send(Method::PUT, &path, &binding)?, output)
 }
 
@@ -292,7 +293,8 @@ fn set(
     change: &GrantChange,
     unlisted: bool,
 ) -> Result<api::Grant, Failure> {
-    let (client, path) = (grant.node.client()?.with_unlisted(unlisted), ["grants", &grant.name]);
+    let client = grant.node.client()?.with_unlisted(unlisted);
+    let path = ["grants", &grant.name];
     let whole: api::Grant = client.get(&path)?;
     if change.policy.is_none() || (server.is_none() && whole.servers.is_empty()) {
         return Ok(client.send(Method::PATCH, &path, change)?);

@@ -108,7 +108,8 @@ fn attach(asked: GuardrailArgs, unlisted: bool, output: Output) -> Result<(), Fa
 }
 
 fn detach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {
-    let (client, policy) = (asked.node.client()?, &asked.policy);
+    let client = asked.node.client()?;
+    let policy = &asked.policy;
     let mut left = find(&client, policy)?.ok_or_else(|| not_attached(policy, ""))?.applies_to;
     let is_everywhere = !asked.all && asked.teams.is_empty() && asked.servers.is_empty();
     if asked.all && !std::mem::take(&mut left.all) {

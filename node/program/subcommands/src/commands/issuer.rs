@@ -121,7 +121,8 @@ pub(super) fn run(command: IssuerSubcommand, output: Output) -> Result<Exit, Fai
             show(&added, output)?;
         }
         IssuerSubcommand::Set { mut options, remove_subject, discovery } => {
-            let (client, path) = (take(&mut options.node).client()?, [ROUTE, &options.name]);
+            let client = take(&mut options.node).client()?;
+            let path = [ROUTE, &options.name];
             let old: IssuerStatus = client.get(&path)?;
             let mut config = old.settings;
             for subject in remove_subject {

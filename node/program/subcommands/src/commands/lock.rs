@@ -108,7 +108,8 @@ pub(super) fn run(command: LockSubcommand, output: Output) -> Result<Exit, Failu
             print(&lock, output)?;
         }
         LockSubcommand::Remove { id, break_glass, node } => {
-            let (client, how) = (node.client()?, LockRemoval { break_glass });
+            let client = node.client()?;
+            let how = LockRemoval { break_glass };
             let lock: LockInfo = client.send(Method::DELETE, &["locks", &id], &how)?;
             match output {
                 Output::Table => out::line(&format!("removed lock {} ({})", lock.id, lock.target))?,

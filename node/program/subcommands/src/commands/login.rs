@@ -75,7 +75,8 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     let client = asked.node.location().anonymous_client(|name| std::env::var_os(name))?;
     let ways: SignInWays = client.get(&["session"])?;
     let sso = ways.sso.filter(|_| ways.has_provider);
-    let (sso, verifier) = (sso.ok_or(LoginError::NoSso)?, random_text());
+    let sso = sso.ok_or(LoginError::NoSso)?;
+    let verifier = random_text();
     let code = if asked.headless {
         pasted_code(&sso, &verifier)?
     } else {
@@ -83,7 +84,8 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     };
     let mut holder: RoleHolder =
         client.send(Method::POST, &["login"], &LoginCode { code, verifier })?;
-    let (node, token) = (client.base(), holder.token.take().unwrap_or_default());
+    let node = client.base();
+    let token = holder.token.take().unwrap_or_default();
     let path = saved.token_file(node);
     let stored = saved.save(node, &token);
     stored.map_err(|source| Failure::Write { path, source })?;
@@ -112,7 +114,8 @@ fn sign_in_link(sso: &str, redirect: &str, verifier: &str, state: &str) -> Resul
 
 async fn redirected_code(sso: &str, verifier: &str) -> Result<String, Failure> {
     let failed = |error| failure("TB-LOGIN", Exit::Failed, error);
-    let (callback, state) = (Callback::listen(0).await.map_err(failed)?, random_text());
+    let callback = Callback::listen(0).await.map_err(failed)?;
+    let state = random_text();
     let link = sign_in_link(sso, &callback.url, verifier, &state)?;
     note("sign in at this address; without a browser on this machine, use `--headless`:");
     note(link.as_str());

@@ -158,7 +158,8 @@ mod tests {
     #[test]
     fn an_endpoint_is_shown_by_name_only_if_that_url_works() {
         let id = "01a2b19d-c244-7238-a90d-ececb63f20d3";
-        let (by_id, address) = ("http://h/mcp/ID/", "http://h/mcp/");
+        let by_id = "http://h/mcp/ID/";
+        let address = "http://h/mcp/";
         assert_eq!(endpoint(by_id, address, "shop"), "http://h/mcp/shop/");
         assert_eq!(endpoint(by_id, "", "shop"), by_id);
         for name in ["", ".", "..", id] {

@@ -360,7 +360,8 @@ fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
             problem.findings.iter().for_each(shown);
         }
     };
-    let (name, body) = (&*apply.name, text.clone());
+    let name = &*apply.name;
+    let body = text.clone();
     let applied = match kind {
         ApplyAs::Active => client.put_text::<PolicyApplied>(&["policies", name], None, body),
         ApplyAs::Proposal => {
@@ -382,7 +383,8 @@ fn apply(apply: Apply, kind: ApplyAs, output: Output) -> Result<Exit, Failure> {
 }
 
 fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<Exit, Failure> {
-    let (client, name) = (asked.node.client()?, &asked.name);
+    let client = asked.node.client()?;
+    let name = &asked.name;
     let mut policy: api::Policy = client.get(&["policies", name])?;
     if let Some(revision) = revision.filter(|revision| *revision != policy.revision) {
         let old: PolicyText =
@@ -405,7 +407,8 @@ fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<
 }
 
 fn rollback(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<Exit, Failure> {
-    let (client, name) = (asked.node.client()?, &asked.name);
+    let client = asked.node.client()?;
+    let name = &asked.name;
     let active: api::Policy = client.get(&["policies", name])?;
     let revision = revision.or_else(|| Some(active.past.last()?.revision));
     let revision = revision.ok_or_else(|| Failure::Argument {

@@ -128,7 +128,8 @@ pub(super) fn run(command: RoleCommand, output: Output) -> Result<Exit, Failure>
         }
         RoleCommand::Set { user, role, node } => {
             let (role, further_roles, servers) = role.parts();
-            let (path, change) = (["admins", &user], RoleChange { role, servers, further_roles });
+            let path = ["admins", &user];
+            let change = RoleChange { role, servers, further_roles };
             let changed: RoleHolder = node.client()?.send(Method::PUT, &path, &change)?;
             out::object(output, &changed, &Vec::from_iter(HEADS.into_iter().zip(cells(&changed))))?;
         }

@@ -80,7 +80,8 @@ pub(super) fn run(given: SandboxArgs) -> Result<Exit, Failure> {
         SandboxTaskArgs { can_hide: true, .. } => SandboxTask::CheckHiding,
         SandboxTaskArgs { .. } => SandboxTask::Run,
     };
-    let (relay, ports) = (given.relay, given.ports);
+    let relay = given.relay;
+    let ports = given.ports;
     let code = sandbox(&SandboxSpec {
         own: given.own,
         private: given.private,

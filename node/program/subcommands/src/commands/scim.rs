@@ -119,7 +119,8 @@ fn token(args: ScimTokenArgs, output: Output) -> Result<(), Failure> {
             }
         };
     }
-    let (client, token_hash) = (args.node.client()?, args.token_hash);
+    let client = args.node.client()?;
+    let token_hash = args.token_hash;
     let asked = ScimTokenNew { token_hash };
     let issued: ScimTokenIssued = client.send(Method::POST, &["scim", "token"], &asked)?;
     note("replaced the SCIM token; enter the new one at the identity provider");
@@ -135,7 +136,8 @@ fn show(status: &ScimStatus, output: Output) -> Result<(), Failure> {
         (true, false) => "on, without a token; run `tollbook scim token`",
         (true, true) => "on",
     };
-    let (active, suspended) = (status.active_users, status.suspended_users);
+    let active = status.active_users;
+    let suspended = status.suspended_users;
     let mut rows = vec![
         ("scim", state.to_owned()),
         ("url", out::or_dash(status.url.as_deref())),

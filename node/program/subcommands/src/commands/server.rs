@@ -291,7 +291,8 @@ fn add(add: Add, output: Output) -> Result<(), Failure> {
     if server.hooks && output == Output::Table {
         return show(&server, output);
     }
-    let (place, shown) = (place(&server), out::server_endpoint(&server));
+    let place = place(&server);
+    let shown = out::server_endpoint(&server);
     let sandbox = sandbox::rows(&server);
     let api::Server { id, name, url, endpoint, .. } = server;
     let added = AddedServer { id, name, url, endpoint };

@@ -14,7 +14,8 @@ use crate::dev_gateway::DevGateway;
 /// The first denied call, with its decrypted arguments.
 pub(super) fn first_denied(trial: &DevGateway, dir: &Path) -> io::Result<String> {
     let keys = Dir::seal_keys_at(&dir.join("keys/seal.key")).map_err(io::Error::other)?;
-    let (cluster, key) = (&trial.running.node.cluster, RestoreKey::Seal(keys));
+    let cluster = &trial.running.node.cluster;
+    let key = RestoreKey::Seal(keys);
     let decryptor = cluster.read(|state| key.decryptor(state));
     let mut payloads = DecryptingReader::new(dir, decryptor.map_err(io::Error::other)?);
     let query = CallQuery {

@@ -38,7 +38,8 @@ pub(crate) fn is_json() -> bool {
 /// Writes a line in the log's format, whatever the log's level is.
 pub(crate) fn say(level: Level, message: &str) {
     let line = if is_json() {
-        let (timestamp, level) = (time(Clock::default().wall()), level.as_str());
+        let timestamp = time(Clock::default().wall());
+        let level = level.as_str();
         let fields = json!({ "message": message });
         json!({"timestamp": timestamp, "level": level, "fields": fields, "target": "tollbook"})
             .to_string()

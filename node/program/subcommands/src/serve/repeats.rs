@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn a_repeated_warning_is_written_once_and_then_counted() {
-        let (filter, lines) = (RepeatFilter::default(), Arc::default());
+        let filter = RepeatFilter::default();
+        let lines = Arc::default();
         let layers = tracing_subscriber::registry().with(filter.clone());
         tracing::subscriber::with_default(layers.with(Collected(Arc::clone(&lines))), || {
             [1, 1, 2, 1, 2].into_iter().for_each(elsewhere::warn);

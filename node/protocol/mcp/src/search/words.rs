@@ -59,7 +59,9 @@ impl ToolAction {
 pub(super) fn words(text: &str) -> Vec<String> {
     let mut all = Vec::new();
     for run in text.split(|letter: char| !letter.is_alphanumeric()) {
-        let (first, mut start, mut before) = (all.len(), 0, 'A');
+        let first = all.len();
+        let mut start = 0;
+        let mut before = 'A';
         for (at, letter) in run.char_indices() {
             if letter.is_uppercase() && !before.is_uppercase() {
                 all.extend(run.get(start..at).map(str::to_lowercase));

@@ -89,7 +89,8 @@ mod tests {
 
     /// The output of each step, for input chunks of this size.
     fn steps(is_gzip: bool, packed: &[u8], size: usize) -> io::Result<Vec<Bytes>> {
-        let (mut filter, mut made) = (Decompressor::Waiting { is_gzip }, Vec::new());
+        let mut filter = Decompressor::Waiting { is_gzip };
+        let mut made = Vec::new();
         for chunk in packed.chunks(size) {
             let mut input = Bytes::copy_from_slice(chunk);
             while !input.is_empty() {
@@ -126,7 +127,8 @@ mod tests {
         gzip.write_all(b"data: 1\n\n").unwrap();
         gzip.flush().unwrap();
         let mut input = Bytes::copy_from_slice(gzip.get_ref());
-        let (mut filter, mut made) = (Decompressor::Waiting { is_gzip: true }, Vec::new());
+        let mut filter = Decompressor::Waiting { is_gzip: true };
+        let mut made = Vec::new();
         while !input.is_empty() {
             made.extend(filter.step(&mut input, false).unwrap());
         }

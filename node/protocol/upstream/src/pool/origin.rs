@@ -115,7 +115,8 @@ impl OriginPool {
     /// The newest idle connection, if possible one of the caller's runtime. The caller has a
     /// permit. The server may have closed it, which the first write finds out.
     pub(super) fn take_idle(&self, now: Moment) -> Option<Box<Connection>> {
-        let (here, all) = (Handle::current().id(), &mut self.idle.lock().all);
+        let here = Handle::current().id();
+        let all = &mut self.idle.lock().all;
         loop {
             let own = all.iter().rposition(|idle| idle.connection.runtime == here);
             let Idle { mut connection, until, .. } =
@@ -158,7 +159,8 @@ async fn close_expired(origin: Weak<OriginPool>, period: Duration) {
     loop {
         tokio::time::sleep(period).await;
         let Some(origin) = origin.upgrade() else { return };
-        let (now, mut idle) = (origin.clock.moment(), origin.idle.lock());
+        let now = origin.clock.moment();
+        let mut idle = origin.idle.lock();
         idle.all.retain(|idle| idle.until > now);
         idle.is_watched = !idle.all.is_empty();
         if !idle.is_watched {

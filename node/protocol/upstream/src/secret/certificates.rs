@@ -21,7 +21,8 @@ impl Secrets {
         reference: &Reference,
         carried: &mut SentCredentials,
     ) -> Result<ClientIdentity, SecretError> {
-        let (stored, name) = (self.kept(grant, reference)?, reference.name());
+        let stored = self.kept(grant, reference)?;
+        let name = reference.name();
         carried.push((name.to_owned(), stored.version));
         let hash = blake3::hash(stored.value.as_bytes());
         let mut parsed = self.identities.lock();

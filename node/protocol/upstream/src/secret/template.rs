@@ -33,7 +33,8 @@ impl Template {
         if !text.contains('{') {
             return Err(HeaderError::Unreferenced);
         }
-        let (mut parts, mut rest) = (Vec::new(), text);
+        let mut parts = Vec::new();
+        let mut rest = text;
         while let Some((before, behind)) = rest.split_once('{') {
             let (reference, after) = behind.split_once('}').ok_or(HeaderError::Braces)?;
             // Cursor and VS Code write `${env:NAME}`.

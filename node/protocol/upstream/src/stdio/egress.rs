@@ -162,7 +162,8 @@ async fn receive(
     let read = || {
         let mut space = vec![MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(count))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
-        let (mut byte, flags) = ([0], RecvFlags::CMSG_CLOEXEC);
+        let mut byte = [0];
+        let flags = RecvFlags::CMSG_CLOEXEC;
         rustix::net::recvmsg(&channel, &mut [IoSliceMut::new(&mut byte)], &mut control, flags)?;
         let mut sockets = Vec::new();
         for message in control.drain() {
@@ -253,7 +254,8 @@ impl Relay {
     }
 
     async fn relay(self: Arc<Self>, mut inside: TcpStream, to: SocketAddrV4) {
-        let (host, port) = (self.names.lock().host_at(*to.ip()), to.port());
+        let host = self.names.lock().host_at(*to.ip());
+        let port = to.port();
         if self.pass_on(&mut inside, &host, port).await.is_err() {
             // A reset tells the server that the connection failed, and did not just end.
             set_socket_linger(&inside, Some(Duration::ZERO)).unwrap_or_default();

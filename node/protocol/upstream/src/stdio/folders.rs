@@ -229,7 +229,8 @@ mod tests {
     fn a_deep_or_locked_home_is_deleted_and_its_links_are_not_followed() {
         let space = tempfile::tempdir().unwrap();
         let folders = StdioFolders::new(space.path());
-        let (home, outside) = (space.path().join("home"), space.path().join("outside"));
+        let home = space.path().join("home");
+        let outside = space.path().join("outside");
         fs::create_dir_all(outside.join("kept")).unwrap();
         fs::create_dir_all(home.join("locked/inner")).unwrap();
         fs::set_permissions(home.join("locked"), Permissions::from_mode(0o000)).unwrap();

@@ -250,9 +250,11 @@ impl Launcher {
             hosts.map(|it| self.relays.prepare(it, holder.of_gateway(), variables.secrets));
         let relay;
         (relay, spec.network) = prepared.transpose()?.unzip();
-        let (command, ended) = (command(&spec, &values).into(), CancellationToken::new());
+        let command = command(&spec, &values).into();
+        let ended = CancellationToken::new();
         let installer = Supervisor { command, relay }.spawn(&ended)?;
-        let (closed, folders) = (self.closed.clone(), self.folders.clone());
+        let closed = self.closed.clone();
+        let folders = self.folders.clone();
         let secrets = variables.secrets.to_vec();
         self.tasks.spawn(async move {
             let result = wait_for_installer(installer, &secrets, &closed).await;
@@ -276,7 +278,8 @@ async fn wait_for_installer(
     secrets: &[String],
     closed: &CancellationToken,
 ) -> Result<(), String> {
-    let (stdout, stderr) = (installer.stdout.take(), installer.stderr.take());
+    let stdout = installer.stdout.take();
+    let stderr = installer.stderr.take();
     let (mut stdout, stderr) = stdout.zip(stderr).ok_or("it has no output")?;
     drop(installer.stdin.take());
     let output = async {

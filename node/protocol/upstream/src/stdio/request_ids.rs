@@ -91,7 +91,8 @@ mod tests {
     fn only_the_id_and_progress_token_are_replaced() {
         let message = br#"{ "params":{"_meta":{"progressToken": "a" ,"x":[1]},"id":1}, "id" : 1}"#;
         let names = IdPositions::of(message);
-        let (id, token) = (names.id.expect("an id"), names.token.expect("a token"));
+        let id = names.id.expect("an id");
+        let token = names.token.expect("a token");
         assert_eq!(
             reworded(message, &mut [(id, "17"), (token, "17")]),
             r#"{ "params":{"_meta":{"progressToken": 17 ,"x":[1]},"id":1}, "id" : 17}"#

@@ -236,7 +236,8 @@ pub fn check_landlock() -> Result<(), SandboxError> {
 fn server_command(spec: &SandboxSpec) -> Result<SandboxedCommand, SandboxError> {
     let (executable, arguments) =
         spec.command.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-    let (mut environment, mut own) = (BTreeMap::new(), Vec::new());
+    let mut environment = BTreeMap::new();
+    let mut own = Vec::new();
     for (name, value) in std::env::vars_os() {
         match name.as_bytes().strip_prefix(VARIABLE_PREFIX.as_bytes()) {
             Some(name) => own.push((OsStr::from_bytes(name).to_owned(), value)),

@@ -33,7 +33,8 @@ impl ClientIdentity {
     }
 
     fn of(chain: &str, key: &[u8]) -> Result<Self, TlsFileFault> {
-        let (certificates, key) = (files::certificates(chain)?, files::private_key(key)?);
+        let certificates = files::certificates(chain)?;
+        let key = files::private_key(key)?;
         let provider = rustls::crypto::ring::default_provider();
         let certified = CertifiedKey::from_der(certificates, key, &provider);
         Ok(Self {

@@ -24,7 +24,9 @@ pub(super) struct CedarDialect {
 }
 
 pub(super) fn normalize(all: &mut [CedarPolicy]) -> CedarDialect {
-    let (mut action_types, mut has_input, mut is_generic) = (BTreeSet::new(), false, false);
+    let mut action_types = BTreeSet::new();
+    let mut has_input = false;
+    let mut is_generic = false;
     for condition in all.iter().flat_map(|policy| &policy.conditions) {
         condition.each(&mut |expr| match &expr.form {
             ExprForm::Entity(kind, id) if is_action(kind) => {

@@ -65,7 +65,8 @@ pub fn export(text: &str, options: ExportOptions<'_>) -> Result<CedarExport, Vec
     let policy = tollbook_policy::load(text)?;
     let text = text.trim_start_matches('\u{feff}');
     let json = parse(text.to_owned(), &ProfileLimits::CALL).map_err(|_| Vec::new())?;
-    let (root, mut notes) = (json.root(), ExportNotes::default());
+    let root = json.root();
+    let mut notes = ExportNotes::default();
     note_sections(root, options.tools.is_some(), &mut notes);
     let entries = root.get("tools").into_iter().flat_map(Value::entries);
     let entries: BTreeMap<_, _> =
@@ -80,7 +81,8 @@ pub fn export(text: &str, options: ExportOptions<'_>) -> Result<CedarExport, Vec
         || "is AgentCore::Gateway".to_owned(),
         |arn| format!("== AgentCore::Gateway::{}", string_literal(arn)),
     );
-    let (mut policies, mut permitted) = (HEADER.to_owned(), 0);
+    let mut policies = HEADER.to_owned();
+    let mut permitted = 0;
     for (tool, input) in &mut inputs {
         if !matches!(input, CedarType::Record(_)) {
             *input = CedarType::Record(BTreeMap::new());

@@ -47,13 +47,15 @@ impl Formula {
 
     /// True if the argument is present and the condition is true.
     pub(super) fn holds(path: &str, op: &'static str, value: &Value) -> Self {
-        let (path, value) = (path.to_owned(), value.to_string());
+        let path = path.to_owned();
+        let value = value.to_string();
         Self::of(SureTest { path, op, value, holds: true })
     }
 
     /// True if the condition is false, which includes a missing argument.
     pub(super) fn fails(path: &str, op: &'static str, value: &Value) -> Self {
-        let (path, value) = (path.to_owned(), value.to_string());
+        let path = path.to_owned();
+        let value = value.to_string();
         Self::of(SureTest { path, op, value, holds: false })
     }
 

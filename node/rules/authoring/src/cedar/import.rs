@@ -119,7 +119,8 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
             `permit (principal, action, resource);` to allow all calls that are not forbidden";
         translation.notes.push((0, message.to_owned()));
     }
-    let (others, mut tools) = (translation.allowed(scope)?, Map::new());
+    let others = translation.allowed(scope)?;
+    let mut tools = Map::new();
     for (id, at) in &named.actions {
         let doubt = scope.doubt_about(id, dialect.is_plain).filter(|_| !named.targets.contains(id));
         translation.notes.extend(doubt.map(|it| (*at, it.to_owned())));
@@ -322,15 +323,16 @@ impl<'p> SetTranslation<'p> {
 
     /// The formula under which some `permit` surely applies and surely no `forbid` does.
     fn allowed(&mut self, scope: RequestScope<'p>) -> Result<Formula, CedarError> {
-        let (mut permitted, mut not_forbidden) =
-            (Formula::constant(false), Formula::constant(true));
+        let mut permitted = Formula::constant(false);
+        let mut not_forbidden = Formula::constant(true);
         let own = scope.action.and_then(|action| self.by_action.get(&Some(action)));
         for (policy, size) in self.by_action.get(&None).into_iter().chain(own).flatten() {
             self.steps += size;
             if self.steps > STEPS_MAX {
                 return Err(CedarError::Large);
             }
-            let (mut results, mut notes) = (SureResults::constant(true), Vec::new());
+            let mut results = SureResults::constant(true);
+            let mut notes = Vec::new();
             for condition in &policy.conditions {
                 results =
                     results.and(&translate(condition, &|expr| scope.decides(expr), &mut notes));

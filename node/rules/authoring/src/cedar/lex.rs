@@ -21,7 +21,8 @@ pub(super) enum CedarToken<'t> {
 
 /// Each token with its offset. The last one is `End`.
 pub(super) fn tokens(text: &str) -> Result<Vec<(usize, CedarToken<'_>)>, CedarSyntaxError> {
-    let (mut all, mut rest) = (Vec::new(), text.trim_start_matches('\u{feff}'));
+    let mut all = Vec::new();
+    let mut rest = text.trim_start_matches('\u{feff}');
     loop {
         rest = rest.trim_start();
         let at = text.len() - rest.len();
@@ -73,7 +74,9 @@ fn quoted(text: &str) -> Option<&str> {
 /// The text between the wildcards of a pattern. A plain string has no wildcards, so it is one part.
 /// None if an escape is invalid.
 pub(super) fn unescaped(text: &str, is_pattern: bool) -> Option<Vec<String>> {
-    let (mut parts, mut part, mut chars) = (Vec::new(), String::new(), text.chars());
+    let mut parts = Vec::new();
+    let mut part = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         let c = match c {
             '*' if is_pattern => {

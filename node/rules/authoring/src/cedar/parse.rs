@@ -152,7 +152,8 @@ impl<'t> CedarParser<'t> {
     }
 
     fn clause(&mut self) -> Parsing {
-        let (at, is_when) = (self.at(), self.take("when"));
+        let at = self.at();
+        let is_when = self.take("when");
         if !is_when && !self.take("unless") {
             return self.expected("`when`, `unless` or `;`");
         }
@@ -188,7 +189,8 @@ impl<'t> CedarParser<'t> {
     }
 
     fn expression(&mut self) -> Parsing {
-        let (at, depth) = (self.at(), self.depth);
+        let at = self.at();
+        let depth = self.depth;
         self.descend()?;
         let expression = if self.take("if") {
             let test = self.expression()?;
@@ -215,7 +217,8 @@ impl<'t> CedarParser<'t> {
         if !self.take(sign) {
             return Ok(first);
         }
-        let (at, mut all) = (first.at, vec![first, part(self)?]);
+        let at = first.at;
+        let mut all = vec![first, part(self)?];
         while self.take(sign) {
             all.push(part(self)?);
         }
@@ -262,7 +265,8 @@ impl<'t> CedarParser<'t> {
     }
 
     fn unary(&mut self) -> Parsing {
-        let (at, depth) = (self.at(), self.depth);
+        let at = self.at();
+        let depth = self.depth;
         let form = if self.take("!") {
             self.descend()?;
             ExprForm::Not(Box::new(self.unary()?))
@@ -356,7 +360,8 @@ impl<'t> CedarParser<'t> {
 
     /// A variable, a truth value, an entity or the call of a function.
     fn named(&mut self) -> Parsing<ExprForm> {
-        let (at, mut name) = (self.at(), self.word()?.to_owned());
+        let at = self.at();
+        let mut name = self.word()?.to_owned();
         while self.take("::") {
             if self.is_string() {
                 return Ok(ExprForm::Entity(name, self.string()?));

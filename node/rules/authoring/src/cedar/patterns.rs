@@ -17,7 +17,8 @@ pub(super) fn regex_of(parts: &[String]) -> String {
 /// expression may have anchors, literal text, `(?s:.*)`, and one group of literal alternatives.
 pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
     let (start, mut rest) = regex.strip_prefix('^').map_or(("*", regex), |rest| ("", rest));
-    let (mut likes, mut has_group) = (vec![start.to_owned()], false);
+    let mut likes = vec![start.to_owned()];
+    let mut has_group = false;
     loop {
         let (text, after) = literal(rest)?;
         let mut choices = vec![text];
@@ -52,7 +53,8 @@ pub(super) fn likes_of(regex: &str) -> Option<Vec<String>> {
 
 /// Splits off the leading literal text. Returns it escaped for a `like` pattern, and the rest.
 fn literal(regex: &str) -> Option<(String, &str)> {
-    let (mut text, mut chars) = (String::new(), regex.chars());
+    let mut text = String::new();
+    let mut chars = regex.chars();
     loop {
         let rest = chars.as_str();
         match chars.next() {

@@ -42,10 +42,12 @@ pub(super) fn translate(
     input: &mut CedarType,
 ) -> Option<CedarTest> {
     let path = path_parts(&condition.get("path")?.as_str()?)?;
-    let (op, value) = (condition.get("op")?.as_str()?, condition.get("value"));
+    let op = condition.get("op")?.as_str()?;
+    let value = condition.get("value");
     let kind = input.at(&path, guess(&op, value))?;
     let keys = path.strip_suffix(&[PathPart::Every]).unwrap_or(&path);
-    let (mut argument, mut tests) = ("context.input".to_owned(), Vec::new());
+    let mut argument = "context.input".to_owned();
+    let mut tests = Vec::new();
     for step in keys {
         let PathPart::Key(key) = step else {
             return None;

@@ -28,7 +28,8 @@ impl SureResults {
     }
 
     fn exact(is_true: Formula, is_false: Formula) -> Self {
-        let (is_not_true, is_not_false) = (is_false.clone(), is_true.clone());
+        let is_not_true = is_false.clone();
+        let is_not_false = is_true.clone();
         Self { is_true, is_false, is_not_true, is_not_false }
     }
 
@@ -165,7 +166,8 @@ fn scalars(expr: &CedarExpr) -> Option<Vec<Value>> {
 fn one_of(all: &[CedarExpr]) -> Option<SureResults> {
     let equality = |expr: &CedarExpr| match &expr.form {
         ExprForm::Apply(sign, both) if sign == "==" => {
-            let (left, value) = (both.first()?, scalar(both.last()?)?);
+            let left = both.first()?;
+            let value = scalar(both.last()?)?;
             let claim = read_claim(left).filter(|_| value.is_string());
             Some((claim.or_else(|| argument_of(left))?, value))
         }
@@ -184,7 +186,8 @@ fn test_of_tag(expr: &CedarExpr) -> Option<SureResults> {
     }
     match &expr.form {
         ExprForm::Like(text, parts) => {
-            let (claim, pattern) = (read_claim(text)?, patterns::regex_of(parts));
+            let claim = read_claim(text)?;
+            let pattern = patterns::regex_of(parts);
             Some(SureResults::comparison(&claim, "regex", &pattern.into()))
         }
         ExprForm::Apply(name, operands) => match (&**name, &operands[..]) {
@@ -224,8 +227,8 @@ fn test_of_argument(expr: &CedarExpr) -> Option<SureResults> {
         ExprForm::Apply(name, operands) => match &operands[..] {
             [set] if name == "isEmpty" => {
                 let path = argument_of(set)?;
-                let (each, there) =
-                    (format!("{path}[*]"), Formula::holds(&path, "exists", &true.into()));
+                let each = format!("{path}[*]");
+                let there = Formula::holds(&path, "exists", &true.into());
                 let none = [true, false].map(|it| Formula::fails(&each, "exists", &it.into()));
                 let is_empty = none.iter().fold(there, Formula::and);
                 Some(SureResults::exact(is_empty, Formula::constant(false)))
@@ -340,7 +343,8 @@ fn membership(name: &str, left: &CedarExpr, right: &CedarExpr) -> Option<SureRes
         };
         return values.iter().map(|value| element(&path, value)).reduce(join);
     }
-    let (values, path) = (scalars(left)?, argument_of(right)?);
+    let values = scalars(left)?;
+    let path = argument_of(right)?;
     match name {
         "contains" => Some(SureResults::comparison(&path, "in", &values.into())),
         "containsAny" => values.iter().map(|value| element(&path, value)).reduce(SureResults::or),

@@ -30,7 +30,8 @@ fn takes(argument: &ToolArgument<'_>) -> String {
 
 impl<'s> ToolArguments<'s> {
     pub(super) fn of(schema: &'s Value) -> Self {
-        let (mut all, mut waiting) = (Vec::new(), vec![(schema, 0)]);
+        let mut all = Vec::new();
+        let mut waiting = vec![(schema, 0)];
         while let Some((schema, depth)) = waiting.pop() {
             waiting.extend(schema.as_array().into_iter().flatten().map(|one| (one, depth)));
             for (keyword, inner) in schema.as_object().into_iter().flatten() {

@@ -142,7 +142,8 @@ pub(super) fn effects(
     found: &mut ClassifiedTool,
 ) {
     let is_switch = |schema: &Value| schema.get("type").is_some_and(|it| it == "boolean");
-    let (mut has_text, mut place) = (false, None);
+    let mut has_text = false;
+    let mut place = None;
     let mut has_string = false;
     let mut project = None;
     for (name, schema) in arguments.at_any_depth().filter(|it| !is_switch(it.1)) {

@@ -102,7 +102,8 @@ struct ArgumentTypes<'s> {
 impl<'s> ArgumentTypes<'s> {
     /// `None` if the schema does not say.
     fn of(schema: &'s Value, root: &'s Value) -> Option<Self> {
-        let (mut types, mut waiting) = (Self::default(), vec![(schema, false)]);
+        let mut types = Self::default();
+        let mut waiting = vec![(schema, false)];
         for _ in 0..SUBSCHEMAS_MAX {
             let Some((schema, is_element)) = waiting.pop() else {
                 return Some(types);
@@ -286,11 +287,14 @@ impl Destinations {
         if has_more || distinct != properties.len() || distinct > ARGUMENTS_MAX {
             return None;
         }
-        let (kind, tool_name) = (SendingKind::of(classes), SplitWords::of(tool.name()));
+        let kind = SendingKind::of(classes);
+        let tool_name = SplitWords::of(tool.name());
         let required = root.get("required").and_then(Value::as_array);
-        let (mut arguments, mut candidates) = (BTreeMap::new(), BTreeSet::new());
+        let mut arguments = BTreeMap::new();
+        let mut candidates = BTreeSet::new();
         for (key, schema) in properties {
-            let (name, types) = (SplitWords::of(key), ArgumentTypes::of(schema, root));
+            let name = SplitWords::of(key);
+            let types = ArgumentTypes::of(schema, root);
             let role = types
                 .as_ref()
                 .map_or(DestinationCheck::Opaque, |it| kind.role(&tool_name, &name, schema, it));

@@ -23,7 +23,8 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let lists = name.iter().next() == Some("list");
     let has_link = name.iter().any(is_link);
     let is_noun = |at: usize, word| {
-        let (follows, is_last) = (got.is_some_and(|got| at > got), at + 1 == name.0.len());
+        let follows = got.is_some_and(|got| at > got);
+        let is_last = at + 1 == name.0.len();
         let can_be_noun = known::NOUNS_AFTER_GET.has(word);
         !has_link && ((follows && (can_be_noun || !is_last)) || (lists && can_be_noun && !is_last))
     };

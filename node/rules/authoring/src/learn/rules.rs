@@ -227,7 +227,8 @@ impl RuleWriter {
             let whole = format!("{:.0}", whole.clamp(-INTEGER_MAX, INTEGER_MAX));
             Value::from(whole.parse::<i64>().unwrap_or_default())
         };
-        let (least, greatest) = (bound(range.least, -1.0), bound(range.greatest, 1.0));
+        let least = bound(range.least, -1.0);
+        let greatest = bound(range.greatest, 1.0);
         let text = format!("from {least} to {greatest}");
         let check = |holds, fails, bound: Value| LearnedCheck {
             holds: Some((holds, bound.clone())),

@@ -62,7 +62,8 @@ impl ApprovalException {
             !edited.is_empty() && (!has_folder || written.iter().all(|it| edited.contains(it)));
         let tested = if is_edit { edited } else { written };
         let first = tested.first().filter(|_| is_edit || has_folder)?;
-        let (mut extended, mut rules) = (sets.clone(), Vec::new());
+        let mut extended = sets.clone();
+        let mut rules = Vec::new();
         for name in tested {
             let path = format!("args.{name}");
             let mut conditions = Vec::new();

@@ -89,9 +89,11 @@ fn rules(
     domains: &BTreeSet<String>,
     sets: &mut GeneratedSets,
 ) -> Option<Vec<Value>> {
-    let (mut rules, mut further) = (Vec::new(), Vec::new());
+    let mut rules = Vec::new();
+    let mut further = Vec::new();
     for (argument, role) in &destinations.arguments {
-        let (path, name) = (format!("args.{argument}"), argument.trim_end_matches("[*]"));
+        let path = format!("args.{argument}");
+        let name = argument.trim_end_matches("[*]");
         let (op, value, what) = match role {
             DestinationCheck::Contact => {
                 ("not_known", sets.common("recipients", "email")?, "a new recipient in ")
@@ -128,7 +130,8 @@ fn rules(
             further.push(ask(conditions, "a URL whose query can carry private data"));
         }
         if destinations.recipient.as_ref() == Some(argument) {
-            let (first, what) = (path.replace("[*]", "[0]"), format!("a call without `{name}`"));
+            let first = path.replace("[*]", "[0]");
+            let what = format!("a call without `{name}`");
             further.push(ask(vec![condition(&first, "exists", false)], &what));
             // `not_known` skips an empty email address.
             if *role != DestinationCheck::Id {

@@ -184,7 +184,8 @@ impl EcmaParser<'_> {
 
     /// Reads what follows a `[`.
     fn class(&mut self) -> Option<RuneSet> {
-        let (is_negated, mut ranges) = (self.cursor.eat("^"), Vec::new());
+        let is_negated = self.cursor.eat("^");
+        let mut ranges = Vec::new();
         while !self.cursor.eat("]") {
             let first = self.class_atom()?;
             if self.cursor.rest().starts_with("-]") || !self.cursor.eat("-") {
@@ -251,7 +252,8 @@ impl EcmaParser<'_> {
                 number(cursor, 16).filter(|rune| *rune <= RUNE_MAX && cursor.eat("}"))?
             }
             'u' => {
-                let (high, mut ahead) = (hex_digits(cursor, 4)?, *cursor);
+                let high = hex_digits(cursor, 4)?;
+                let mut ahead = *cursor;
                 let low = ahead.eat("\\u").then(|| hex_digits(&mut ahead, 4));
                 match (high, low.flatten()) {
                     (0xD800..=0xDBFF, Some(low @ 0xDC00..=0xDFFF)) => {

@@ -45,7 +45,8 @@ impl<'d> Checker<'d> {
         let option = options.into_iter().find_map(|(name, value)| Some((name, value?)));
         let (name, place) = approvers.or(option).or_else(|| Some(("ask", time?)))?;
         let is_word = |word| name == "approvers" && place.is_str(word);
-        let (is_owner, is_client) = (is_word("owner"), is_word("client"));
+        let is_owner = is_word("owner");
+        let is_client = is_word("client");
         if is_owner || is_client || option.is_some() {
             self.needs_known_values();
         }

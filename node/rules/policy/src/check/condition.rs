@@ -128,7 +128,8 @@ impl<'d> Checker<'d> {
             Err((at, fault)) => {
                 let part = error_span::of_path(&text, at, fault);
                 let spot = SourceLocation::within(value, &part);
-                let (path, at) = (shortened(&text), part.start);
+                let path = shortened(&text);
+                let at = part.start;
                 let message = format!("`{path}` is not a valid path: {fault} (byte {at})");
                 let help = match meant(&text).filter(|_| fault == PathFault::Root) {
                     Some(meant) => format!("did you mean `{}`?", shortened(&meant)),
@@ -270,7 +271,8 @@ impl<'d> Checker<'d> {
     }
 
     fn cannot_evaluate(&mut self, operator: Operator, value: Value<'d>, wanted: &str) {
-        let (name, given) = (operator.name(), value.kind().name());
+        let name = operator.name();
+        let given = value.kind().name();
         let message = format!("the `value` of `{name}` must be {wanted}, not {given}");
         self.findings.error(code::VALUE, value, message);
     }
@@ -356,7 +358,8 @@ impl<'d> Checker<'d> {
     }
 
     pub(super) fn are_patterns_within(&mut self, value: Value<'d>) -> bool {
-        let (bytes, limit) = (self.regexes.made_bytes(), limits::AUTOMATON_BYTES);
+        let bytes = self.regexes.made_bytes();
+        let limit = limits::AUTOMATON_BYTES;
         let what = "the combined compiled size of the policy's patterns";
         self.within(bytes, limit, code::AUTOMATON_LIMIT, value, what)
     }

@@ -65,7 +65,8 @@ impl<'d> Checker<'d> {
     fn input(&mut self, value: Value<'d>, what: &str) -> Option<Input> {
         self.needs(LanguageVersion::Inputs);
         let text = self.text(value, what)?;
-        let (length, most) = (text.len(), limits::PATH_BYTES);
+        let length = text.len();
+        let most = limits::PATH_BYTES;
         self.within(length, most, code::PATH_LIMIT, value, "a path").then_some(())?;
         let input = match &*text {
             "user.name" => Some(Input::Name),
@@ -97,7 +98,8 @@ impl<'d> Checker<'d> {
         operator: Operator,
         in_deny_if: bool,
     ) -> Option<Condition> {
-        let (input, text) = (self.input(path, "a path")?, path.as_str()?);
+        let input = self.input(path, "a path")?;
+        let text = path.as_str()?;
         if matches!(input, Input::Weekday | Input::TimeOfDay) && !self.has_time_zone {
             let message = format!("`{text}` needs the policy's `time_zone`");
             let help = "add an IANA name beside `version`, such as `\"time_zone\": \"UTC\"`";

@@ -124,7 +124,8 @@ impl<'d> Checker<'d> {
         self.path_root = "result";
         let rows = rows.and_then(|rows| self.path(rows));
         self.path_root = "row";
-        let (mut filter, mut owner_fields) = (Vec::new(), Vec::new());
+        let mut filter = Vec::new();
+        let mut owner_fields = Vec::new();
         for condition in conditions.map(|it| self.filled_list(it, "`where`")).unwrap_or_default() {
             if condition.get("op").is_some_and(|op| op.is_str("is_owner")) {
                 let [path, _] =

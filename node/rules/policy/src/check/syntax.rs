@@ -236,7 +236,8 @@ impl<'t> StopPosition<'t> {
     fn string_start(&self, end: usize) -> Option<usize> {
         let before = self.text.get(..end).unwrap_or_default();
         let line = before.rfind('\n').map_or(0, |at| at + 1);
-        let (mut start, mut escaped) = (None, false);
+        let mut start = None;
+        let mut escaped = false;
         for (offset, byte) in before.bytes().enumerate().skip(line) {
             match byte {
                 _ if escaped => escaped = false,

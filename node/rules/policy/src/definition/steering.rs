@@ -137,7 +137,8 @@ fn sentences(text: &str) -> impl Iterator<Item = &str> {
 
 /// Splits a sentence into words. The last word is empty, and its gap holds the final punctuation.
 fn words(sentence: &str) -> Vec<ProseWord<'_>> {
-    let (mut words, mut rest) = (Vec::new(), sentence);
+    let mut words = Vec::new();
+    let mut rest = sentence;
     loop {
         let (gap, from) = rest.split_at(rest.find(char::is_alphanumeric).unwrap_or(rest.len()));
         let (run, _) = from.split_at(from.find(|c| !is_of_name(c)).unwrap_or(from.len()));
@@ -180,7 +181,8 @@ fn has_phrase(text: &str, list: &str) -> bool {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
     phrases(list).any(|phrase| {
         text.match_indices(phrase).any(|(at, _)| {
-            let (before, after) = (text.get(..at), text.get(at + phrase.len()..));
+            let before = text.get(..at);
+            let after = text.get(at + phrase.len()..);
             let is_inside = before.is_some_and(|before| before.ends_with(char::is_alphanumeric))
                 || after.is_some_and(|after| after.starts_with(char::is_alphanumeric));
             !is_inside || phrase.starts_with('<')

@@ -128,7 +128,9 @@ fn ends_word(after: &[u8]) -> bool {
 
 /// The end of the longest card number that begins here. A security code or a date may follow it.
 fn card_end(text: &[u8], start: usize, is_v2: bool) -> Option<usize> {
-    let (mut digits, mut lengths, mut found) = (Vec::new(), Vec::new(), None);
+    let mut digits = Vec::new();
+    let mut lengths = Vec::new();
+    let mut found = None;
     let mut at = start;
     while lengths.len() < GROUPS_MAX {
         let end = run_end(part(text, 0..at + 20), at, |byte| byte.is_ascii_digit());

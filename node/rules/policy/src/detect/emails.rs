@@ -24,7 +24,8 @@ pub(super) fn each(text: &str, show: Show<'_>) {
     let mut from = 0;
     while let Some(sign) = Lazy::get(&AT_SIGN).find(text.as_bytes(), from) {
         let before = text.get(from..sign).unwrap_or_default();
-        let (local, host) = (local_part(before), text.get(sign + 1..).map_or("", host));
+        let local = local_part(before);
+        let host = text.get(sign + 1..).map_or("", host);
         from = sign + 1;
         let found = sign - local.len()..from + host.len();
         if !local.is_empty() && !host.is_empty() && !is_other(text, &found, local, host) {
@@ -59,7 +60,8 @@ fn local_part(text: &str) -> &str {
 fn host(text: &str) -> &str {
     let end = text.find(|c| !is_letter(c) && !matches!(c, '-' | '.'));
     let all = end.and_then(|end| text.get(..end)).unwrap_or(text);
-    let (mut at, mut end) = (0, 0);
+    let mut at = 0;
+    let mut end = 0;
     for label in all.split('.').take_while(|label| !label.is_empty()) {
         let word = match label.split_once('-') {
             Some((word, _)) if !label.starts_with("xn--") => word,

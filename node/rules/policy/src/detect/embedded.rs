@@ -32,7 +32,8 @@ pub(crate) fn replace(text: &str, matches: &[Range<usize>], mark: &str) -> Strin
         let split = escapes.peek().filter(|one| one.written.start < at);
         split.map_or(at..at, |one| one.written.clone())
     };
-    let (mut rest, mut copied) = (String::with_capacity(text.len()), 0);
+    let mut rest = String::with_capacity(text.len());
+    let mut copied = 0;
     for found in matches {
         while let Some((piece, role)) = pieces.peek() {
             let first = piece.start.max(copied);
@@ -41,7 +42,8 @@ pub(crate) fn replace(text: &str, matches: &[Range<usize>], mark: &str) -> Strin
                 let (cut, quote) = match role {
                     JsonRole::Scalar => (piece.clone(), "\""),
                     JsonRole::String => {
-                        let (start, end) = (split_at(cut.start).start, split_at(cut.end).end);
+                        let start = split_at(cut.start).start;
+                        let end = split_at(cut.end).end;
                         (start.max(first)..end.min(piece.end), "")
                     }
                     JsonRole::Outside | JsonRole::Syntax => (cut, ""),
@@ -71,7 +73,8 @@ pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let bracketed = iter::from_fn(move || {
         loop {
             let start = openings.find(|start| *start >= at)?;
-            let (mut depth, mut has_string) = (0_usize, false);
+            let mut depth = 0_usize;
+            let mut has_string = false;
             at = start;
             loop {
                 match text.get(at)? {
@@ -121,9 +124,11 @@ fn token(text: &[u8], mut at: usize) -> Result<usize, usize> {
 
 /// Splits the text into pieces by role, from left to right, omitting the quotes of strings.
 fn pieces(text: &[u8]) -> impl Iterator<Item = (Range<usize>, JsonRole)> {
-    let (mut documents, mut at) = (documents(text).peekable(), 0);
+    let mut documents = documents(text).peekable();
+    let mut at = 0;
     iter::from_fn(move || {
-        let (start, first) = (at, *text.get(at)?);
+        let start = at;
+        let first = *text.get(at)?;
         documents.next_if(|document| document.end <= start);
         let next = documents.peek().map_or(text.len(), |one| one.start);
         if start < next {

@@ -49,7 +49,8 @@ pub(crate) struct Decoded<'t> {
 
 impl<'t> Decoded<'t> {
     pub(crate) fn of(written: &'t str, encodings: Encodings) -> Self {
-        let (mut text, mut copied) = (String::new(), 0);
+        let mut text = String::new();
+        let mut copied = 0;
         for escape in sequences(written, encodings) {
             text.reserve(written.len() - copied);
             text.extend(written.get(copied..escape.written.start));
@@ -91,7 +92,8 @@ impl<'t> Decoded<'t> {
             return find(self.written, show);
         }
         let mut escapes = sequences(self.written, self.encodings).peekable();
-        let (mut written, mut decoded) = (0, 0);
+        let mut written = 0;
+        let mut decoded = 0;
         let mut place = |at: usize, is_start: bool| {
             while let Some(escape) = escapes.next_if(|escape| {
                 let start = decoded + escape.written.start - written;
@@ -169,7 +171,8 @@ fn json_escape_at(text: &[u8], start: usize) -> Option<EscapeSequence> {
 }
 
 fn sequence_at(text: &[u8], start: usize, encodings: Encodings) -> Option<EscapeSequence> {
-    let (mut meaning, mut end) = (char::from(*text.get(start)?), start + 1);
+    let mut meaning = char::from(*text.get(start)?);
+    let mut end = start + 1;
     let is_joined = encodings == Encodings::Joined;
     for _ in 0..LAYERS_MAX {
         let rest = after(text, end);

@@ -208,7 +208,8 @@ pub(super) fn candidates(text: &[u8], run: Range<usize>) -> usize {
 pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) {
     let index = FormatIndex::of(is_v2);
     let mut at = index.first_place(text, run.clone()).unwrap_or(run.end);
-    let (mut from, mut no_jwt_before) = (run.start, 0);
+    let mut from = run.start;
+    let mut no_jwt_before = 0;
     while at < run.end {
         let found = match after(text, at) {
             [b'e', b'y', b'J' | b'A', ..] | [b'e', b'w', b'o', ..]
@@ -271,7 +272,8 @@ fn is_inside_base64(text: &[u8], at: usize) -> bool {
 
 /// The end of a signed or an encrypted JSON Web Token whose header ends at `header`.
 fn jwt_end(text: &[u8], header: usize) -> Option<usize> {
-    let (mut end, mut lengths) = (header, [0; 4]);
+    let mut end = header;
+    let mut lengths = [0; 4];
     let mut ends = [header; 4];
     for (length, part_end) in lengths.iter_mut().zip(&mut ends) {
         let dot = run_end(before(text, end + 2), end, |b| b == b'=');

@@ -97,7 +97,8 @@ fn invisible_characters(text: &str) -> impl Iterator<Item = (usize, char)> {
 }
 
 fn in_plain(text: &str, show: Show<'_>) {
-    let (mut flag_end, mut line) = (0, (0..0, false));
+    let mut flag_end = 0;
+    let mut line = (0..0, false);
     for (at, c) in invisible_characters(text) {
         if at < flag_end {
             continue;
@@ -123,7 +124,8 @@ fn in_plain(text: &str, show: Show<'_>) {
 }
 
 fn is_needed(before: &str, c: char, after: &str) -> bool {
-    let (last, next) = (before.chars().next_back(), after.chars().next());
+    let last = before.chars().next_back();
+    let next = after.chars().next();
     let is_between = |class: fn(char) -> bool| last.is_some_and(class) && next.is_some_and(class);
     match u32::from(c) {
         // A page break between lines.
@@ -169,7 +171,8 @@ fn is_jamo(c: char) -> bool {
 fn line_at(text: &str, at: usize) -> (Range<usize>, bool) {
     let (before, after) = text.split_at_checked(at).unwrap_or_default();
     let line = before.rfind('\n').unwrap_or(0)..after.find('\n').map_or(text.len(), |n| at + n);
-    let (mut letters, mut reversed) = (0_usize, 0_usize);
+    let mut letters = 0_usize;
+    let mut reversed = 0_usize;
     let all = text.get(line.clone()).unwrap_or_default().chars();
     for c in all.filter(|c| c.is_alphabetic()) {
         letters += 1;

@@ -41,7 +41,8 @@ static MARKERS: Lazy<Literals> =
 
 /// Reports the secrets after `=`, `:` or an XML tag, then the passwords without such a separator.
 pub(super) fn each(text: &[u8], list: SecretList, hints: &mut SearchHints, show: Show<'_>) {
-    let (has_marker, mut from) = (Lazy::get(&MARKERS).find(text, 0).is_some(), 0);
+    let has_marker = Lazy::get(&MARKERS).find(text, 0).is_some();
+    let mut from = 0;
     for at in separators(text, has_marker) {
         note_json_key(text, at, hints);
         let found = match after(text, at) {
@@ -235,7 +236,8 @@ fn assigned(text: &[u8], separator: usize, list: SecretList) -> Option<Range<usi
         return None;
     }
     let name = part(text, name_before(text, name_end));
-    let (sign, opening) = (*text.get(separator)?, before(text, name_end - name.len()));
+    let sign = *text.get(separator)?;
+    let opening = before(text, name_end - name.len());
     // A tag is followed by its text, and `arn:aws:…:secret:name` has no value.
     let is_tag = opening.ends_with(b"<") && text.get(separator + 1) != Some(&b'@');
     let is_path = opening.ends_with(b":") && text.get(separator + 1).is_some_and(|b| *b > b'"');

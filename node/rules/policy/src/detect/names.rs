@@ -279,7 +279,8 @@ fn value_start(text: &[u8], end: usize, list: SecretList) -> usize {
 /// Writes the letters of a name in lower case. Returns their count, and a bit for each letter that
 /// begins a word.
 fn spell(name: &[u8], letters: &mut [u8; 2 * NAME_BYTES_MAX]) -> (usize, u128) {
-    let (mut length, mut word_starts) = (0, 0);
+    let mut length = 0;
+    let mut word_starts = 0;
     let all = name.iter().zip(0_usize..);
     let all = all.filter(|(byte, _)| byte.is_ascii_alphabetic());
     for (letter, (byte, at)) in letters.iter_mut().zip(all) {

@@ -45,7 +45,10 @@ fn armour_end(text: &[u8], at: usize, word: &[u8]) -> Option<usize> {
 /// Where the key ends whose body begins here: after its closing line, or else after its base64.
 fn key_end(text: &[u8], body: usize) -> Option<usize> {
     // `last` ends the last line of base64. `cut` ends the last one without other text before it.
-    let (mut at, mut last, mut cut, mut is_unbroken) = (body, body, None, true);
+    let mut at = body;
+    let mut last = body;
+    let mut cut = None;
+    let mut is_unbroken = true;
     while at < text.len() && at - last <= GAP_BYTES_MAX {
         if after(text, at).starts_with(b"----") {
             let label = run_end(before(text, at + 8), at, |b| b == b'-');
@@ -53,7 +56,8 @@ fn key_end(text: &[u8], body: usize) -> Option<usize> {
             return closing.filter(|_| last > body).or(cut);
         }
         let end = run_end(text, run_end(text, at, is_base64), |b| b == b'=');
-        let (gap, line) = (part(text, last..at), part(text, at..end));
+        let gap = part(text, last..at);
+        let line = part(text, at..end);
         if line.is_empty() {
             at += 1;
             continue;

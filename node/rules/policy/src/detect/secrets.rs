@@ -196,7 +196,8 @@ fn long_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let is_of_token =
         |b| matches!(b, b'!' | b'+' | b'-'..=b':' | b'=' | b'@'..=b'Z' | b'_' | b'a'..=b'z' | b'~');
     let starts = scan::run_starts::<TOKEN_BYTES_MIN>(text, |block| {
-        let (is, within) = (|byte| scan::equal(block, byte), |a, z| scan::between(block, a, z));
+        let is = |byte| scan::equal(block, byte);
+        let within = |a, z| scan::between(block, a, z);
         let symbols = is(b'!') | is(b'+') | is(b'=') | is(b'_') | is(b'~');
         symbols | within(b'-', b':') | within(b'@', b'Z') | within(b'a', b'z')
     });

@@ -13,13 +13,15 @@ use crate::place::AllowedUrls;
 pub(super) static SCHEME_END: Lazy<Literals> = Lazy::new(|| Literals::new(&["://"]));
 
 pub(super) fn each(text: &str, show: Show<'_>) {
-    let (bytes, mut from) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut from = 0;
     while let Some(colon) = Lazy::get(&SCHEME_END).find(bytes, from) {
         let start = scheme_start(bytes, from..colon);
         let rest = colon + "://".len();
         from = rest;
         if start < colon {
-            let (last, address) = (before(bytes, start).last(), text.get(rest..));
+            let last = before(bytes, start).last();
+            let address = text.get(rest..);
             from += length(address.unwrap_or_default(), last.copied());
             let end = run_start(bytes, rest..from, |b| b".,;:!?*".contains(&b));
             if end > rest {
@@ -43,7 +45,9 @@ fn scheme_start(text: &[u8], within: Range<usize>) -> usize {
 
 /// The length of what follows `://`. `before`: the byte before the scheme.
 fn length(text: &str, before: Option<u8>) -> usize {
-    let (mut open, mut last, mut has_query) = (0_usize, '/', false);
+    let mut open = 0_usize;
+    let mut last = '/';
+    let mut has_query = false;
     for (at, c) in text.char_indices() {
         let ends = match c {
             '(' | '[' | '{' => {

@@ -44,7 +44,10 @@ pub(super) fn is_words(text: &[u8]) -> bool {
 /// The percentage of a text's letters and digits that are part of words.
 pub(super) fn percent_in_words(text: &[u8]) -> usize {
     let text = part(text, 0..SAMPLE_BYTES);
-    let (mut at, mut in_words, mut others, mut glued) = (0, 0, 0, 0);
+    let mut at = 0;
+    let mut in_words = 0;
+    let mut others = 0;
+    let mut glued = 0;
     while let Some(first) = text.get(at) {
         let capitals = run_end(text, at, |b| b.is_ascii_uppercase());
         let small = run_end(text, capitals, |b| b.is_ascii_lowercase());

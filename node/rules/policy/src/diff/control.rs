@@ -204,7 +204,8 @@ fn compare_named(old: Option<Value<'_>>, new: Option<Value<'_>>) -> Direction {
         let of = |key| list.get(key).into_iter().flat_map(Value::elements).map(move |it| (key, it));
         of("users").chain(of("groups")).map(|(key, name)| (key, digest(name))).collect()
     };
-    let (before, after) = (names(old), names(new));
+    let before = names(old);
+    let after = names(new);
     let only = |differs: bool, direction| if differs { direction } else { Direction::Neutral };
     // Another destination can hide requests from those who should see them.
     only(old.get("notify").map(digest) != new.get("notify").map(digest), Direction::Changes)
@@ -226,8 +227,8 @@ pub(super) fn compare_ask(one: Value<'_>, two: Value<'_>) -> Option<(Direction, 
         )),
         (Some(_), None) => Some((Direction::Tightens, "the call can no longer be approved".into())),
         (Some(old), Some(new)) => {
-            let (before, after) =
-                ((approver_kind(one), approvers(one)), (approver_kind(two), approvers(two)));
+            let before = (approver_kind(one), approvers(one));
+            let after = (approver_kind(two), approvers(two));
             let is_same_wait = one.get("wait").map(digest) == two.get("wait").map(digest);
             let time = stricter_if_greater(ask_seconds(old).cmp(&ask_seconds(new)));
             let text = format!("{}, was {}", approval_terms(two, new), approval_details(one, old));

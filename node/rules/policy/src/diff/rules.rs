@@ -240,7 +240,8 @@ fn compare_rule(step: RuleStep, one: Value<'_>, two: Value<'_>) -> (Direction, S
 /// Compares two conditions that have the same path and operator but different values.
 fn compare_value(step: RuleStep, one: Value<'_>, two: Value<'_>) -> Direction {
     let op = one.get("op").and_then(Value::as_str).unwrap_or_default();
-    let (old, new) = (one.get("value"), two.get("value"));
+    let old = one.get("value");
+    let new = two.get("value");
     if &*op == "exists" {
         let wanted = |value: Option<Value<'_>>| value.and_then(Value::as_bool).unwrap_or(true);
         let same = wanted(old) == wanted(new);
@@ -277,7 +278,8 @@ fn compare_numbers(one: Value<'_>, two: Value<'_>) -> Option<Ordering> {
 /// Orders two lists by set inclusion.
 fn compare_sets(one: Value<'_>, two: Value<'_>) -> Option<Ordering> {
     let set = |list: Value<'_>| list.elements().map(digest).collect::<BTreeSet<_>>();
-    let (one, two) = (set(one), set(two));
+    let one = set(one);
+    let two = set(two);
     match (one.is_subset(&two), two.is_subset(&one)) {
         (true, true) => Some(Ordering::Equal),
         (true, false) => Some(Ordering::Less),
@@ -358,7 +360,8 @@ fn compare_limit(one: Value<'_>, two: Value<'_>) -> (Direction, String) {
         let calls = limited_calls(two).map(|text| format!("applies only if {text}"));
         told.push(calls.unwrap_or_else(|| "applies to every call".into()));
     }
-    let ((from, to), bytes) = (both("increment_from"), both("increment_bytes"));
+    let (from, to) = both("increment_from");
+    let bytes = both("increment_bytes");
     if parts(one, &["as", "sum"]) != parts(two, &["as", "sum"])
         || from.map(digest) != to.map(digest)
         || bytes.0.map(digest) != bytes.1.map(digest)
@@ -398,7 +401,8 @@ fn limit_text(limit: Value<'_>) -> String {
     let max = limit.get("max").map_or("", Value::raw);
     let charged = increment_text(limit).map_or_else(String::new, |by| format!(", charged by {by}"));
     let decimals = limit.get("decimals").map(|it| format!(", to {} decimals", it.raw()));
-    let (decimals, approval) = (decimals.unwrap_or_default(), approval_text(limit));
+    let decimals = decimals.unwrap_or_default();
+    let approval = approval_text(limit);
     let calls = limited_calls(limit).map(|text| format!(", if {text}")).unwrap_or_default();
     format!(
         "`{counter}` per {}, by {}, at most {max}{charged}{decimals}{calls}{approval}",
@@ -469,7 +473,8 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
         let all = value.elements().chain(single);
         all.map(|it| (digest(it).into(), format!("`{}`", escaped(it.raw())))).collect()
     };
-    let (old, new) = (members(old), members(new));
+    let old = members(old);
+    let new = members(new);
     let only = |these: &ShownParts, others: &ShownParts| {
         let own = these.iter().filter(|(key, _)| !others.contains_key(*key));
         let own = Vec::from_iter(own.map(|(_, text)| &**text)).join(", ");

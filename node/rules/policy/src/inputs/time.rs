@@ -30,7 +30,8 @@ pub(crate) fn minute_of_day(text: &str) -> Option<u16> {
         digits.parse::<u16>().ok().filter(|_| is_plain)
     };
     let (hour, minute) = text.split_once(':')?;
-    let (hour, minute) = (number(hour)?, number(minute)?);
+    let hour = number(hour)?;
+    let minute = number(minute)?;
     Some(hour * 60 + minute).filter(|total| minute < 60 && *total <= 24 * 60)
 }
 

@@ -207,7 +207,8 @@ struct Walk<'t> {
 impl Walk<'_> {
     fn node(&mut self, index: usize, node: &mut TapeNode) -> Result<(), BuildError> {
         self.close_until(index)?;
-        let (start, end) = (node.start as usize, node.end as usize);
+        let start = node.start as usize;
+        let end = node.end as usize;
         let fail = |kind| Err(BuildError { at: start, kind });
         self.between(start)?;
         let Some(bytes) = self.text.get(start..end) else {

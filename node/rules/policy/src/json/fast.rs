@@ -235,7 +235,8 @@ impl Tape<'_> {
     /// Fast path: adds a plain key to the filter and returns true, unless it needs further checks.
     #[inline(always)]
     fn admits_at_once(&mut self, quoted: &[u8]) -> bool {
-        let (len, bit) = (quoted.len() - 2, key_bit(quoted));
+        let len = quoted.len() - 2;
+        let bit = key_bit(quoted);
         if len > self.limits.key_bytes || self.may_have(bit) {
             return false;
         }

@@ -5,7 +5,8 @@ use alloc::string::String;
 /// Replaces each escape for half of a surrogate pair with the escape for U+FFFD. The length stays
 /// the same.
 pub fn without_lone_surrogates(json: &str) -> String {
-    let (mut repaired, mut rest) = (String::with_capacity(json.len()), json);
+    let mut repaired = String::with_capacity(json.len());
+    let mut rest = json;
     while let Some((plain, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
         let (length, is_lone) = match (code_unit(escape), escape.get(6..).and_then(code_unit)) {
             (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => (12, false),

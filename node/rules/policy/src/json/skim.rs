@@ -94,7 +94,8 @@ fn value_end<S: Simd>(cursor: TextCursor<'_, S>) -> Option<u32> {
 #[inline(always)]
 fn skip<S: Simd>(mut cursor: TextCursor<'_, S>) -> Option<u32> {
     // One bit for each open container, set for an object. The innermost is the lowest bit.
-    let (mut objects, mut depth) = (0_u64, 0);
+    let mut objects = 0_u64;
+    let mut depth = 0;
     loop {
         if objects & 1 == 1 {
             (cursor.peek()? == b'"').then_some(())?;

@@ -57,7 +57,9 @@ pub(super) fn string_end<S: Simd>(simd: S, text: &[u8], at: u32) -> Option<(u32,
 #[inline(always)]
 fn closing_quote<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Option<(usize, StringContent)> {
     // `carry` is 1 if the previous block ended with a backslash that starts an escape.
-    let (mut carry, mut any_backslashes, mut low_surrogate_at) = (0, 0, 0);
+    let mut carry = 0;
+    let mut any_backslashes = 0;
+    let mut low_surrogate_at = 0;
     loop {
         let block = match text.get(at..at.wrapping_add(64)).and_then(<[u8]>::first_chunk) {
             Some(block) => u8x64::load_array_ref(simd, block),
@@ -145,7 +147,8 @@ fn code_unit(text: &[u8]) -> Option<u32> {
 #[cold]
 #[inline(never)]
 fn padded<const BYTES: usize>(text: &[u8], at: usize) -> [u8; BYTES] {
-    let (mut block, rest) = ([0; BYTES], text.get(at..).unwrap_or_default());
+    let mut block = [0; BYTES];
+    let rest = text.get(at..).unwrap_or_default();
     if let Some(start) = block.get_mut(..rest.len()) {
         start.copy_from_slice(rest);
     }
@@ -161,7 +164,8 @@ mod tests {
         for (pattern, shift) in (0..1_u64 << 12).flat_map(|p| [0, 1, 26, 51, 52].map(|s| (p, s))) {
             for backslashes in [pattern << shift, !(pattern << shift)] {
                 for carry in [0, 1] {
-                    let (mut escaped, mut is_escaped) = (0, carry);
+                    let mut escaped = 0;
+                    let mut is_escaped = carry;
                     for bit in 0..64 {
                         escaped |= is_escaped << bit;
                         is_escaped = (backslashes >> bit) & 1 & !is_escaped;

@@ -68,7 +68,8 @@ impl<'d> Unescaped<'d> {
 
     /// The decoded length in UTF-8 bytes.
     pub(crate) fn utf8_bytes(self) -> usize {
-        let (source, mut end) = (self.rest.as_str(), 0);
+        let source = self.rest.as_str();
+        let mut end = 0;
         let mut bytes = source.len();
         for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
             // This backslash may be part of the previous escape.

@@ -194,7 +194,8 @@ impl<'d> Value<'d> {
     ) -> impl Iterator<Item = (Self, Self)> {
         let mut entries = self.entries();
         // Add the quotes.
-        let (one, two) = (one.saturating_add(2), two.saturating_add(2));
+        let one = one.saturating_add(2);
+        let two = two.saturating_add(2);
         core::iter::from_fn(move || {
             while entries.left > 0 {
                 // A key is one node, and what follows it is its value.

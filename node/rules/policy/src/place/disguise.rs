@@ -76,7 +76,8 @@ fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn is_wide_escape(after: &[u8]) -> bool {
-    let (letter, digits) = (after.first(), after.get(1..5));
+    let letter = after.first();
+    let digits = after.get(1..5);
     matches!(letter, Some(b'u' | b'U'))
         && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
 }

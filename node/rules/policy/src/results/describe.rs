@@ -146,7 +146,8 @@ impl<'p> DescriptionFilter<'p> {
 
     fn apply(self, json: &Json) -> Option<String> {
         self.edits.first()?;
-        let (mut edited, mut copied) = (String::new(), 0);
+        let mut edited = String::new();
+        let mut copied = 0;
         for (span, text) in self.edits {
             edited.extend([json.text().get(copied..span.start)?, &text]);
             copied = span.end;

@@ -86,7 +86,8 @@ impl Schema {
         *cost += builder.compiler.made_bytes()
             + text.len()
             + builder.sources.len() * size_of::<KeywordCheck>();
-        let (patterns, unchecked) = (builder.patterns, builder.unchecked);
+        let patterns = builder.patterns;
+        let unchecked = builder.unchecked;
         Ok(Self { json, nodes, patterns, unchecked })
     }
 }
@@ -305,7 +306,8 @@ impl<'d> SchemaBuilder<'d> {
         let required = schema.get("required").into_iter().flat_map(Value::elements);
         let required: BTreeSet<_> = required.filter_map(Value::as_str).collect();
         for (key, one) in members("properties")? {
-            let (name, at) = (name(key)?, self.node(one)?);
+            let name = name(key)?;
+            let at = self.node(one)?;
             let default = one
                 .get("default")
                 .or_else(|| self.references.target(one)?.get("default"))

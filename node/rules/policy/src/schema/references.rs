@@ -38,7 +38,8 @@ impl<'d> References<'d> {
         if schema.kind() != Kind::Object {
             return schema.elements().for_each(|one| self.add(one, base));
         }
-        let (mut base, refers) = (base.clone(), schema.get("$ref").is_some());
+        let mut base = base.clone();
+        let refers = schema.get("$ref").is_some();
         let text = |key| schema.get(key)?.as_str();
         let id = text("$id").filter(|_| !(self.is_draft_7 && refers));
         let id = id.and_then(|id| base.join(id.trim_end_matches('#')).ok());

@@ -272,7 +272,8 @@ impl<'s> Validation<'s> {
         pairs: impl Iterator<Item = (NodeIndex, Value<'d>)>,
         wanted: &RangeInclusive<u64>,
     ) -> Result<bool, SchemaViolation> {
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for (at, value) in pairs {
             let fits = self.fits(at, keyword, value)?;
             least += u64::from(fits == Some(true));
@@ -313,7 +314,8 @@ impl<'s> Validation<'s> {
         properties: &Properties,
         object: Value<'_>,
     ) -> Result<(), SchemaViolation> {
-        let (named, mut evaluated) = (&properties.named, Ok(()));
+        let named = &properties.named;
+        let mut evaluated = Ok(());
         // Fields mostly come in the schema's order, so try the next property first.
         let mut in_order = named.iter();
         // Keep scanning after a failure: a server may read a similar key in place of the failed

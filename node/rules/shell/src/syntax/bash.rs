@@ -37,7 +37,8 @@ impl<'a> ShellScanner<'a> {
 
     /// Scans from an opening bracket past its partner.
     fn brackets(&mut self, item: &mut ScannedItem<'a>, [open, close]: [char; 2]) -> ShellResult {
-        let (start, mut level) = (self.rest, 0_usize);
+        let start = self.rest;
+        let mut level = 0_usize;
         item.push_unknown(true);
         self.descend()?;
         loop {
@@ -56,7 +57,8 @@ impl<'a> ShellScanner<'a> {
 
     /// Scans one character, or the expansion that it begins. Quotes mean nothing here.
     fn expandable(&mut self, item: &mut ScannedItem<'a>) -> ShellResult<Option<char>> {
-        let (start, next) = (self.rest, self.advance());
+        let start = self.rest;
+        let next = self.advance();
         match next {
             Some('\\') => drop(self.advance()),
             Some('$') => self.dollar(item, start, true)?,

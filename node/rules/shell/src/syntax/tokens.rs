@@ -173,7 +173,8 @@ impl<'a> ShellScanner<'a> {
             }
             "[[" if self.is_bash() => {
                 self.words_until("]]", &mut item)?;
-                let (text, form) = ("test".into(), WordForm::Literal);
+                let text = "test".into();
+                let form = WordForm::Literal;
                 out.item(ScannedItem { text, form, parts: None, ..item })
             }
             word => Err(unknown(word, "is syntax that cannot be checked")),
@@ -253,7 +254,8 @@ impl<'a> ShellScanner<'a> {
         for (index, strips_tabs) in out.documents.drain(..) {
             let item = out.items.get_mut(index).ok_or_else(|| unparsable("<<"))?;
             let delimiter = core::mem::take(&mut item.text);
-            let (is_quoted, body) = (item.source != delimiter, self.rest);
+            let is_quoted = item.source != delimiter;
+            let body = self.rest;
             item.parts = None;
             loop {
                 if self.rest.is_empty() {

@@ -88,7 +88,9 @@ pub(super) fn oauth_settings(json: &str) -> String {
 /// The text of the first field with this name in compact JSON.
 fn json_field<'j>(json: &'j str, name: &str) -> Option<&'j str> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
-    let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for (at, byte) in rest.bytes().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,

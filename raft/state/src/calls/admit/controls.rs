@@ -109,7 +109,8 @@ impl State {
         self.check_facts(parts)?;
         let mut all = Vec::with_capacity(elements.len());
         for (at, element) in elements.iter().enumerate() {
-            let (grant, tool) = (parties.grant, self.locked_tool(parts, element));
+            let grant = parties.grant;
+            let tool = self.locked_tool(parts, element);
             if let Some(lock) = self.lock_on(grant.server, Some(&grant.id), tool, tally.t)
                 && !planted::is(Bug::IgnoreLocks)
             {

@@ -173,7 +173,8 @@ impl State {
         parts: &IntentParts,
         evaluated: &mut [EvaluatedElement],
     ) -> Result<(), CommandResult> {
-        let (stored, mut added) = (self.mark_count(self.mark_holder(&grant.id)), 0_usize);
+        let stored = self.mark_count(self.mark_holder(&grant.id));
+        let mut added = 0_usize;
         for (element, evaluated) in parts.asked.intent.elements.iter().zip(&mut *evaluated) {
             let Some(facts) = parts.facts_of(element.call) else { continue };
             if let EvaluatedElement::Deny(denial) = evaluated {

@@ -53,7 +53,8 @@ fn sum_at(packed: &[u8], at: usize, now: u64) -> Option<EncodedLabelCounter<'_>>
     let ((label, _since, hour, count), mut rest) =
         take_from_bytes::<(&[u8], u64, u64, usize)>(rest).ok()?;
     let counted = HOURS.saturating_sub(hours_between(hour, now));
-    let (mut total, mut present) = (0_u64, None);
+    let mut total = 0_u64;
+    let mut present = None;
     for age in 0..count {
         let (amount, after) = take_from_bytes::<u64>(rest).ok()?;
         if age < counted {

@@ -199,7 +199,8 @@ impl<'a> GrantNames<'a> {
             return None;
         }
         let mut values = fields.values("owner");
-        let (first, second) = (values.next(), values.next());
+        let first = values.next();
+        let second = values.next();
         let is_rename = second.is_some() && first != second;
         let owner = second.or(first);
         Some(Self {

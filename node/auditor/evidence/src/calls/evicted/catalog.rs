@@ -92,8 +92,10 @@ impl EvictedCatalog {
         folder: &Path,
         fetch: impl Fn(&str) -> Result<Option<Vec<u8>>, EvictionError>,
     ) -> Result<Self, EvictionError> {
-        let (mut pages, mut known) = (Vec::new(), self.pages.iter().peekable());
-        let (mut next, mut end) = (extent.catalog, extent.before);
+        let mut pages = Vec::new();
+        let mut known = self.pages.iter().peekable();
+        let mut next = extent.catalog;
+        let mut end = extent.before;
         while let Some(hash) = next.filter(|_| end > extent.retained_from) {
             let page = match known.next_if(|page| page.hash == hash) {
                 Some(page) => page.clone(),

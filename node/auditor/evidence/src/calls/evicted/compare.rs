@@ -41,7 +41,8 @@ impl EvictedLog {
             return Err(EvictionError::Full);
         }
         let archive = writer.archive();
-        let (mut blocks, mut before) = (Vec::new(), records.start);
+        let mut blocks = Vec::new();
+        let mut before = records.start;
         let mut ends = segments(log)?;
         ends.retain(|first| records.start < *first && *first <= records.end);
         for end in ends {
@@ -80,7 +81,8 @@ impl EvictedLog {
     /// Reads an evicted segment and its payloads back from the archive. Fails unless they are
     /// locked, and include all that the log directory has of them.
     pub fn compare_segment(&self, log: &Path, segment: u64) -> Result<(), EvictionError> {
-        let (catalog, extent) = (self.catalog()?, self.extent());
+        let catalog = self.catalog()?;
+        let extent = self.extent();
         if segment < extent.retained_from {
             return Ok(());
         }
@@ -99,7 +101,8 @@ fn compare<'b>(
     blocks: impl Iterator<Item = &'b CatalogBlock>,
 ) -> Result<(), EvictionError> {
     // A new reader, so that nothing comes from a cache.
-    let (ranges, mut payloads) = (RangeReader::of_locked_parts(), PayloadFiles::open(log));
+    let ranges = RangeReader::of_locked_parts();
+    let mut payloads = PayloadFiles::open(log);
     for block in blocks {
         let theirs = read_block(archive, &ranges, block)?;
         // A node that fell behind has only the beginning of a segment.
@@ -148,7 +151,9 @@ fn read_local(log: &Path, segment: u64, range: &Range<u64>) -> io::Result<Vec<u8
 
 /// Splits the local segment that has these records into blocks.
 fn describe_segment(log: &Path, records: &Range<u64>) -> Result<Vec<CatalogBlock>, EvictionError> {
-    let (mut blocks, mut offset, mut index) = (Vec::new(), 0, records.start);
+    let mut blocks = Vec::new();
+    let mut offset = 0;
+    let mut index = records.start;
     while index < records.end {
         let window = offset..offset + (BLOCK_BYTES + FRAME_BYTES_MAX) as u64;
         let bytes = read_local(log, records.start, &window)?;
@@ -166,8 +171,11 @@ fn describe_block(
     segment: &Range<u64>,
     (offset, index): (u64, u64),
 ) -> Option<CatalogBlock> {
-    let (mut length, mut end, mut times) = (0, index, (u64::MAX, 0));
-    let (mut kinds, mut payload_file) = (BTreeSet::new(), None);
+    let mut length = 0;
+    let mut end = index;
+    let mut times = (u64::MAX, 0);
+    let mut kinds = BTreeSet::new();
+    let mut payload_file = None;
     for frame in frames(bytes) {
         for record in frame.records() {
             // Every record begins with `{"v":N,"k":"KIND"`.

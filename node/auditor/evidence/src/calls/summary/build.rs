@@ -93,7 +93,8 @@ impl SummaryBuilder {
 
     /// Returns `None` if the frame does not follow the previous one, or a record cannot be read.
     pub(in crate::calls) fn push(&mut self, frame: &FrameView<'_>) -> Option<()> {
-        let (start, end) = (self.header.start, self.header.end);
+        let start = self.header.start;
+        let end = self.header.end;
         let is_chained = |hash| hash == frame.header.prev_frame_hash;
         (frame.header.first_index == end.index && end.frame_hash.is_none_or(is_chained))
             .then_some(())?;
@@ -109,7 +110,8 @@ impl SummaryBuilder {
             offset = place.offset + place.length;
             self.record(record, place)?;
         }
-        let (times, time) = (self.header.times, frame.header.wall_us.0);
+        let times = self.header.times;
+        let time = frame.header.wall_us.0;
         self.header.times = (times.0.min(time), times.1.max(time));
         self.header.end = BlockEdge {
             offset: end.offset + frame.bytes.len() as u64,
@@ -133,7 +135,8 @@ impl SummaryBuilder {
             return Some(());
         };
         let fields: RecordFields<'_> = serde_json::from_str(str::from_utf8(record).ok()?).ok()?;
-        let (call, grant) = (fields.call.as_deref()?, fields.grant.as_deref()?);
+        let call = fields.call.as_deref()?;
+        let grant = fields.grant.as_deref()?;
         if let Some(request) = &fields.request {
             let key = id::request_key(grant, request);
             self.requests.push((key, place));
@@ -167,7 +170,8 @@ impl SummaryBuilder {
             (SummaryColumn::Outcome, ""),
         ];
         let mut hashes = values.map(|(column, value)| self.noted(column, value));
-        let (key, number) = (id::key(call), self.places.len());
+        let key = id::key(call);
+        let number = self.places.len();
         if decision == "allow" {
             *hashes.last_mut()? = UNDECIDED;
             self.open.insert(key, number);
@@ -183,7 +187,8 @@ impl SummaryBuilder {
     }
 
     fn outcome(&mut self, call: &str, fields: &RecordFields<'_>, place: RecordPlace) -> Option<()> {
-        let (key, status) = (id::key(call), text(fields.status.as_ref()));
+        let key = id::key(call);
+        let status = text(fields.status.as_ref());
         let Some(number) = self.open.remove(&key) else {
             self.strays.push((key, place));
             return Some(());
@@ -197,7 +202,8 @@ impl SummaryBuilder {
 
     /// The hash of a value. The first value with each hash goes into `names`.
     fn noted(&mut self, column: SummaryColumn, value: &str) -> u16 {
-        let (hash, bit) = (column.hash(value), 1 << column as u16);
+        let hash = column.hash(value);
+        let bit = 1 << column as u16;
         let is_id = matches!(
             column,
             SummaryColumn::GrantId | SummaryColumn::ServerId | SummaryColumn::Conversation

@@ -158,7 +158,8 @@ impl<'a> PolicyTest<'a> {
             self.draft.paper.count(PASSED, amount.as_ref());
             return;
         }
-        let (call, detail) = (Some(finding_call(call.index, call.intent)), reasons.join("; "));
+        let call = Some(finding_call(call.index, call.intent));
+        let detail = reasons.join("; ");
         self.draft.add(PaperFinding { kind, call, line: None, key: String::new(), detail, amount });
     }
 }
@@ -178,7 +179,8 @@ impl CallChecker<'_> {
         // Every call that ran counts for limits, marks and labels, whatever the auditor has chosen.
         let Some(tool) = standing.ran else { return };
         let is_reported = standing.left_out.is_none();
-        let (rules, mut found) = (test.rules, CallFindings::default());
+        let rules = test.rules;
+        let mut found = CallFindings::default();
         let policy = rules.policy.own();
         let arguments = evaluate::arguments(intent, payload.cloned());
         let digest = evaluate::digest_of(&arguments);
@@ -243,7 +245,8 @@ impl CallChecker<'_> {
         inputs: &CallInputs,
         found: &mut CallFindings,
     ) -> Option<Permit> {
-        let (policy, tool) = (&rules.policy, call.tool);
+        let policy = &rules.policy;
+        let tool = call.tool;
         let digest = call.intent.tool_definition.as_deref().filter(|_| policy.needs_schema(tool));
         let definition = digest.and_then(|digest| self.evaluator.definition(digest));
         let schema = definition.as_ref().and_then(|definition| definition.schema.as_ref());
@@ -266,7 +269,8 @@ impl CallChecker<'_> {
     /// A record has only the groups and claims that the gateway's own policies read. They are
     /// complete if those policies read what the auditor's does.
     fn inputs_of(&mut self, rules: &AuditorPolicy, call: &TestedCall<'_>) -> CallInputs {
-        let (intent, policy) = (call.intent, &rules.policy);
+        let intent = call.intent;
+        let policy = &rules.policy;
         if !policy.reads_inputs() {
             return CallInputs::default();
         }
@@ -300,7 +304,9 @@ impl CallChecker<'_> {
         (rules, exceeded): (&[Deferred], &[u32]),
         found: &mut CallFindings,
     ) {
-        let (policy, intent, mut needed) = (&test.rules.policy, call.intent, None);
+        let policy = &test.rules.policy;
+        let intent = call.intent;
+        let mut needed = None;
         for rule in rules.iter().filter(|it| it.limit.is_none_or(|row| exceeded.contains(&row))) {
             let parts = [
                 self.has_seen(test, call, rule),
@@ -352,7 +358,8 @@ impl CallChecker<'_> {
         call: &TestedCall<'_>,
         rule: &Deferred,
     ) -> Result<bool, UncheckedReason> {
-        let (intent, mut result) = (call.intent, Ok(true));
+        let intent = call.intent;
+        let mut result = Ok(true);
         for (label, least) in rule.seen.iter() {
             let account = account_of(intent.owner.as_deref(), intent.token_holder());
             let calls = test.ledger.labels.total(call.holder, label, intent.t);

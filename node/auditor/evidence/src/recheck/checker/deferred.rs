@@ -62,7 +62,9 @@ impl CallChecker<'_> {
         };
         let is_exact = self.labels_unknown_until <= intent.t
             && from.is_some_and(|from| from == 0 || from.saturating_add(LABEL_SPAN_US) <= intent.t);
-        let (mut needed, mut checks, call) = (None, 0.., self.marking(intent, grant));
+        let mut needed = None;
+        let mut checks = 0..;
+        let call = self.marking(intent, grant);
         for rule in rules {
             let at = rule.check.as_ref().and_then(|_| checks.next()).unwrap_or(0);
             let ask = rule.ask.filter(|_| !rule.indeterminate);

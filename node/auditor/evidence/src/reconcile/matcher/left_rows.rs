@@ -85,7 +85,8 @@ impl RowMatcher<'_> {
 
     /// The finding about a row of the period that no call has taken.
     fn explain(&self, row: &LedgerRow) -> (FindingKind, Option<FindingCall>, &'static str) {
-        let ((first, last), period) = (row.span, self.draft.population.period());
+        let (first, last) = row.span;
+        let period = self.draft.population.period();
         let next = self.unreadable.partition_point(|t| *t < first);
         let doubt = if self.draft.blind.iter().any(|(from, to)| first <= *to && *from <= last) {
             "its call may be one that this log does not have"

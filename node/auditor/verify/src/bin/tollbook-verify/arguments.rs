@@ -107,13 +107,15 @@ fn parse_proof(command: &str, mut args: Parser) -> Result<Task, lexopt::Error> {
 impl ProofOptions {
     fn ask(self, command: &str) -> Result<ProofTask, lexopt::Error> {
         let mut paths = self.paths.into_iter();
-        let (first, second) = (paths.next(), paths.next());
+        let first = paths.next();
+        let second = paths.next();
         let takes_two = matches!(command, "attach" | "consistency");
         if paths.next().is_some() || (second.is_some() && !takes_two) {
             return Err(format!("too many arguments for `{command}`").into());
         }
         let first = first.ok_or_else(|| format!("`{command}` needs a directory or a file"))?;
-        let (trust, log) = (self.trust, self.log);
+        let trust = self.trust;
+        let log = self.log;
         let given =
             || format!("`{command}` needs `--trust FILE`, the file that lists the trusted keys");
         Ok(match command {
@@ -203,8 +205,10 @@ fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
 fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Error> {
     let mut options = TrustArgs::default().options();
     let mut skips_recheck = false;
-    let (mut dir, mut out) = (None::<PathBuf>, None::<PathBuf>);
-    let (mut identity, mut log) = (None::<PathBuf>, LogChoiceArgs::default());
+    let mut dir = None::<PathBuf>;
+    let mut out = None::<PathBuf>;
+    let mut identity = None::<PathBuf>;
+    let mut log = LogChoiceArgs::default();
     let [mut grant, mut user, mut from, mut to, mut format] = [const { None::<String> }; 5];
     let mut execution = None::<String>;
     while let Some(arg) = args.next()? {

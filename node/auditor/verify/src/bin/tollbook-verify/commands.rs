@@ -100,7 +100,8 @@ pub(crate) fn run() -> Result<Exit, CommandFailure> {
     };
     match command {
         VerifierCommand::Access { of, time, format } => {
-            let (at, folder) = (time.read()?, of.open()?);
+            let at = time.read()?;
+            let folder = of.open()?;
             let history = history_of(&folder)?;
             folder.note_unverified(EXECUTABLE);
             let format = format.unwrap_or_else(|| output.into());

@@ -81,7 +81,8 @@ impl Exchange<'_> {
         mut outgoing: Outgoing,
         send_by: Moment,
     ) -> Result<Response<ReplyBody>, ClassifiedResponse> {
-        let (gateway, grant) = (self.gateway, self.grant);
+        let gateway = self.gateway;
+        let grant = self.grant;
         let unsent = |reason| self.not_sent(&reason);
         let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
         let first = self.attempt(route, outgoing.clone(), send_by, bearer.as_ref()).await?;

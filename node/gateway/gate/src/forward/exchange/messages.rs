@@ -44,7 +44,8 @@ impl Exchange<'_> {
     pub(in crate::forward) fn cancel_at_server(&self) {
         // Without a session, the ID could be that of another client's request.
         if let Some((id, _)) = self.id().zip(self.session()) {
-            let (method, id) = ("notifications/cancelled", id.token());
+            let method = "notifications/cancelled";
+            let id = id.token();
             let body =
                 format!(r#"{{"jsonrpc":"2.0","method":"{method}","params":{{"requestId":{id}}}}}"#);
             self.tell_server(body.into(), None);
@@ -64,7 +65,8 @@ impl Exchange<'_> {
                 headers.insert(PROTOCOL_VERSION, protocol);
             }
         }
-        let (gateway, grant) = (Arc::clone(self.gateway), self.grant.clone());
+        let gateway = Arc::clone(self.gateway);
+        let grant = self.grant.clone();
         self.gateway.tasks.spawn(async move {
             let _place = place;
             let received = gateway.clock.moment();

@@ -83,7 +83,8 @@ impl Ledger {
         elements: Vec<ElementResult>,
         texts: Vec<UnrecordedTexts>,
     ) -> AdmissionError {
-        let (mut texts, mut refusals) = (texts.into_iter(), Vec::with_capacity(calls.len()));
+        let mut texts = texts.into_iter();
+        let mut refusals = Vec::with_capacity(calls.len());
         for (element, call) in elements.into_iter().zip(calls) {
             let mut own = texts.next().unwrap_or_default();
             let ElementResult::Denied(mut denial) = element else {

@@ -45,7 +45,8 @@ impl Ledger {
         let hash_of =
             |path: &str| Handle::of(&hex(&commit(secret, format!("{session}\0{path}").as_bytes())));
         if self.fact(&key).is_none() {
-            let (bytes, hash) = (u32::try_from(cwd.len()).unwrap_or(u32::MAX), hash_of(cwd));
+            let bytes = u32::try_from(cwd.len()).unwrap_or(u32::MAX);
+            let hash = hash_of(cwd);
             self.put_fact(key, Some(HookFact::Workspace { bytes, hash })).await?;
         }
         // Another node may have stored an earlier directory first.
@@ -93,7 +94,8 @@ impl Ledger {
         (policy, tool): (Option<&PolicyStack>, &str),
         (status, result): (Status, &str),
     ) -> Result<(), Refusal> {
-        let (mut labels, bytes) = (Labels::new(), result.len() as u64);
+        let mut labels = Labels::new();
+        let bytes = result.len() as u64;
         if let Some(policy) = policy {
             labels.extend(policy.inspection(Some(tool)).labels().map(Label::new));
         }
@@ -107,8 +109,8 @@ impl Ledger {
             return self.record_seen(grant, labels, bytes).await;
         };
         let tool = ToolCall { name: tool.into(), arguments: None };
-        let (wanted, within) =
-            (WantedEvidence::by(policy, Some(&tool)), self.deadlines.get().outcome);
+        let wanted = WantedEvidence::by(policy, Some(&tool));
+        let within = self.deadlines.get().outcome;
         let committer = self.committers.of_call(grant.id, call, &wanted, within).await?;
         let mut outcome = CallOutcome {
             bytes,

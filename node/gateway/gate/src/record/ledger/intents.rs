@@ -25,7 +25,9 @@ pub(super) fn command(
 ) -> (Command, Vec<NotCaptured>) {
     let policy = decided.policy();
     let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());
-    let (mut fields, mut controls, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut controls = Vec::new();
+    let mut missing = Vec::new();
     let mut elements = Vec::with_capacity(calls.len());
     fields.extend(decided.applied_stack(calls).map(IntentField::Stack));
     // All payloads of a batch share one Raft entry, whose size is limited.

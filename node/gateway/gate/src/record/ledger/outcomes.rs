@@ -96,8 +96,8 @@ impl Ledger {
             duration_us: ended.duration_us,
             result_commitment: ended.evidence.commitment,
         };
-        let (version, fields) =
-            (self.replica.read(State::version), fields(ended, notes, inspector));
+        let version = self.replica.read(State::version);
+        let fields = fields(ended, notes, inspector);
         let commit = self.replica.commit_owned(Command::outcome(version, outcome, fields));
         match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { first, .. })) => Ok(first),

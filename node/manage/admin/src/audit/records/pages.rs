@@ -83,15 +83,16 @@ fn read(
     let asked = &filter.asked;
     let first = index_at(log, asked.since)?.unwrap_or(size).max(held).max(asked.from);
     let until = asked.until.map(|until| index_at(log, until)).transpose()?.flatten();
-    let (mut before, mut records) =
-        (asked.before.into_iter().chain(until).fold(size, u64::min), Vec::new());
+    let mut before = asked.before.into_iter().chain(until).fold(size, u64::min);
+    let mut records = Vec::new();
     for _ in 0..STEPS_MAX {
         if before <= first || records.len() == limit {
             break;
         }
         let local = Some(log.archived().end).filter(|local| *local < before);
         let from = before.saturating_sub(STEP_RECORDS).max(first);
-        let (from, mut found) = (from.max(local.unwrap_or(0)), Vec::new());
+        let from = from.max(local.unwrap_or(0));
+        let mut found = Vec::new();
         for record in Records::open(log, from)? {
             let (index, bytes) = record.map_err(io::Error::other)?;
             if index >= before {

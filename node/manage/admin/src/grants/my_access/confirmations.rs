@@ -113,7 +113,8 @@ pub(super) async fn decide_all(
     if !(1..=SELECTED_MAX).contains(&calls.len()) {
         return Err(AdminApiError::Query { reason: format!("select 1 to {SELECTED_MAX} calls") });
     }
-    let (mut found, mut result) = (Vec::new(), DecidedCalls::default());
+    let mut found = Vec::new();
+    let mut result = DecidedCalls::default();
     for selected in &calls {
         match find_selected(&context, &visitor, selected).await {
             Ok(request) => found.push(request),

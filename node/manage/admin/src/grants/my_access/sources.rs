@@ -39,7 +39,8 @@ pub(super) async fn read_before(
         ..CallQuery::default()
     };
     let has_whole_log = context.audit_log.cluster.reach().borrow().whole;
-    let (mut log, clock) = (log_search::open(context).await?, context.identity.clock);
+    let mut log = log_search::open(context).await?;
+    let clock = context.identity.clock;
     let deadline = clock.moment().after(SOURCES_WITHIN);
     let turn = read.turn().await;
     respond::blocking(move || {
@@ -64,7 +65,9 @@ pub(super) async fn read_before(
 }
 
 fn add(sources: &mut Vec<LabelledSource>, call: CallRow) {
-    let (server, tool, labels) = (call.server, call.tool.unwrap_or(call.method), call.labels);
+    let server = call.server;
+    let tool = call.tool.unwrap_or(call.method);
+    let labels = call.labels;
     let is_same =
         |it: &LabelledSource| it.server == server && it.tool == tool && it.labels == labels;
     if !labels.is_empty() && !sources.iter().any(is_same) {

@@ -54,7 +54,8 @@ pub(super) fn check(
 ) -> Result<(), BackupError> {
     let head = state.head().ok_or(BackupError::Short)?;
     if report.records < head.size() || last_frame_hash(root, head)? != head.chain() {
-        let (counted, held) = (head.size(), report.records);
+        let counted = head.size();
+        let held = report.records;
         let what = format!("the state's record count is {counted}, but the audit log's is {held}");
         return Err(BackupError::StateDiffers { what });
     }

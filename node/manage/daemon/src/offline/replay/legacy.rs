@@ -180,7 +180,8 @@ impl StateReplay<'_> {
         if is_own || !change.action.starts_with("credential_") {
             return ChangeResult::Done;
         }
-        let (name, owner) = (change.name.clone(), change.value("user").map(str::to_owned));
+        let name = change.name.clone();
+        let owner = change.value("user").map(str::to_owned);
         let remove = VaultCommand::CredentialRemove { actor: ACTOR.to_owned(), name, owner };
         match (&*change.action, self.run(Command::Vault(remove))) {
             ("credential_remove", _) => ChangeResult::Done,
@@ -200,7 +201,8 @@ impl StateReplay<'_> {
 
     /// The command for a change of what decides calls.
     fn rule_command(&self, change: &RecordedChange) -> Option<Command> {
-        let (actor, name) = (ACTOR.to_owned(), change.target.clone());
+        let actor = ACTOR.to_owned();
+        let name = change.target.clone();
         Some(match &*change.action {
             "policy_put" => {
                 let text = self.text_of(change)?;
@@ -221,7 +223,8 @@ impl StateReplay<'_> {
 
     /// The command for a change that decides no call.
     fn setting_command(&self, change: &RecordedChange) -> Option<Command> {
-        let (actor, name) = (ACTOR.to_owned(), change.target.clone());
+        let actor = ACTOR.to_owned();
+        let name = change.target.clone();
         let retention_us = after(change, "retention_seconds")
             .and_then(|seconds| seconds.parse::<u64>().ok()?.checked_mul(1_000_000));
         Some(match &*change.action {

@@ -30,7 +30,8 @@ impl StateReplay<'_> {
         if let Some(grant) = self.stand_ins.get(owner).filter(|it| self.state.grant(it).is_some()) {
             return Ok(*grant);
         }
-        let ((grant, token), actor) = (unknown_token()?, ACTOR.to_owned());
+        let (grant, token) = unknown_token()?;
+        let actor = ACTOR.to_owned();
         let put = Command::GrantPut(GrantPut {
             actor: actor.clone(),
             grant,

@@ -27,7 +27,8 @@ impl StateReplay<'_> {
 
     /// The listing that quarantines a tool, or that returns it to an accepted definition.
     fn listing_of(&self, manifest: ReplayedManifest) -> Option<Listing> {
-        let (server, name) = (server_id(&manifest.server)?, manifest.tool?);
+        let server = server_id(&manifest.server)?;
+        let name = manifest.tool?;
         if self.state.inventory(server).on_change == OnChange::Note {
             return None;
         }

@@ -83,7 +83,8 @@ fn open_some<'s>(
 
 /// Commands that give a new cluster its first data key, and these credentials encrypted with it.
 pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Command>, VaultError> {
-    let (vault, key) = (new_id()?, DataKey::generate(1)?);
+    let vault = new_id()?;
+    let key = DataKey::generate(1)?;
     let recovery = Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?;
     let wrapped = by(seal_key).wrap(&vault, &key)?;
     let put = key_put(ACTOR.to_owned(), (vault, &key, wrapped), &recovery, false)?;

@@ -100,7 +100,8 @@ impl TokenBroker {
 
     /// Returns unexpired tokens, after renewing them if that was due.
     async fn current(&self, slot: &TokenSlot, server: &ServerId) -> Result<StoredTokens, NoToken> {
-        let (signed_out, clock) = (|| self.signed_out(slot, server), self.fetcher.clock);
+        let signed_out = || self.signed_out(slot, server);
+        let clock = self.fetcher.clock;
         let mut stored = self.store.tokens(slot).map_err(undecryptable)?.ok_or_else(signed_out)?;
         if stored.tokens.is_due(clock.wall()) {
             let would_do = stored.tokens.left(clock.wall()) > 2 * EARLY_WAIT_MAX;
@@ -189,7 +190,9 @@ impl Broker for TokenBroker {
             let slot = borrower.slot()?;
             let signed_out = || self.signed_out(&slot, &borrower.server);
             let stored = self.store.tokens(&slot).map_err(undecryptable)?.ok_or_else(signed_out)?;
-            let (tokens, at, now) = (&stored.tokens, stored.at, self.fetcher.clock.wall());
+            let tokens = &stored.tokens;
+            let at = stored.at;
+            let now = self.fetcher.clock.wall();
             if tokens.header("Bearer ") != refused.value {
                 return Ok(true);
             }

@@ -78,8 +78,9 @@ impl TokenBroker {
             Err(OAuthError::OtherAccount) => return Ok(Err(SignInEnd::Closed)),
             provider => provider?,
         };
-        let (slot, asked, fresh) =
-            (TokenSlot::Provider(owner.to_owned()), self.store.now(), self.sso.account_check);
+        let slot = TokenSlot::Provider(owner.to_owned());
+        let asked = self.store.now();
+        let fresh = self.sso.account_check;
         // The stored groups are invalid once the rules name another claim.
         let claim = provider.groups_claim();
         let lacks_groups = |tokens: &Tokens| !claim.is_empty() && !tokens.has_groups_of(claim);
@@ -114,7 +115,8 @@ impl TokenBroker {
             Ok(account) => account,
             Err(why) => return Ok(Err(why)),
         };
-        let (rules, now) = (&provider.rules, self.store.now());
+        let rules = &provider.rules;
+        let now = self.store.now();
         let mut ends = after(now, rules.unused);
         if !is_rechecked {
             ends = ends.min(after(created, UNASKED_FOR));

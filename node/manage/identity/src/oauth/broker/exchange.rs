@@ -46,7 +46,8 @@ impl TokenBroker {
         own: &StoredTokens,
         audience: &str,
     ) -> Result<(), Arc<OAuthError>> {
-        let (kept, clock) = (self.for_audience(own.at.id, audience), self.fetcher.clock);
+        let kept = self.for_audience(own.at.id, audience);
+        let clock = self.fetcher.clock;
         let mut failure = kept.asking.lock().await;
         if kept.tokens.lock().as_ref().is_some_and(|tokens| !tokens.is_due(clock.wall())) {
             return Ok(());

@@ -87,7 +87,9 @@ impl Renewal {
     }
 
     async fn make_or_await(&self) -> Result<(), OAuthError> {
-        let (store, clock, at) = (&self.broker.store, self.broker.fetcher.clock, self.old.at);
+        let store = &self.broker.store;
+        let clock = self.broker.fetcher.clock;
+        let at = self.old.at;
         let end = clock.moment().after(TOKENS_WITHIN);
         while clock.moment() < end {
             let lease = store
@@ -138,7 +140,8 @@ impl Renewal {
         lease: u64,
         began: Moment,
     ) -> Result<(), OAuthError> {
-        let (store, of) = (&self.broker.store, self.old.at);
+        let store = &self.broker.store;
+        let of = self.old.at;
         client.fetcher = client.fetcher.until(began.after(ANSWER_WITHIN));
         let error = match client.refresh(&self.old.tokens).await {
             Ok(mut tokens) => {
@@ -242,7 +245,8 @@ impl Renewal {
     /// Commits the renewed tokens. If newer ones were stored meanwhile, these are dropped but not
     /// revoked, because revoking them might invalidate the newer ones too.
     async fn keep(&self, tokens: &Tokens, groups: Option<Vec<String>>) -> Result<(), OAuthError> {
-        let (store, clock) = (&self.broker.store, self.broker.fetcher.clock);
+        let store = &self.broker.store;
+        let clock = self.broker.fetcher.clock;
         let end = clock.moment().after(STORED_WITHIN);
         while clock.moment() < end {
             let tokens = store.seal(&self.slot, tokens, Some(self.old.at))?;

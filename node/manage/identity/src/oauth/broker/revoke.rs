@@ -67,7 +67,8 @@ impl TokenBroker {
 
     /// Revokes the tokens. Returns the number of sets that were not revoked, by reason.
     pub async fn revoke(&self, all: Vec<Revocation>) -> BTreeMap<String, usize> {
-        let (mut left, mut failed) = (all.len(), BTreeMap::new());
+        let mut left = all.len();
+        let mut failed = BTreeMap::new();
         let asked = futures_util::stream::iter(all).map(|one| self.revoke_one(one));
         let mut answers = Box::pin(
             asked.buffer_unordered(AT_ONCE).take_until(tokio::time::sleep(REVOKED_WITHIN)),

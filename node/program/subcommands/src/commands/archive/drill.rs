@@ -127,7 +127,9 @@ fn restore(
     key: &BackupKeyArgs,
     problems: &mut Vec<String>,
 ) -> Result<DataAtRisk, Failure> {
-    let (key, now, folder) = (key.key()?, Clock::default().wall(), temporary_folder()?);
+    let key = key.key()?;
+    let now = Clock::default().wall();
+    let folder = temporary_folder()?;
     let wishes = RestoreWishes { is_recent: true, has_key: key.is_some(), accepts_loss: false };
     let (backup, replayed) = archive.read_to_restore(&folder.path().join("unpacked"), wishes)?;
     let restored = restore_temporarily(&backup, key.as_ref(), &folder.path().join("node"))?;
@@ -169,7 +171,8 @@ fn rows(result: &DrillResult, notes: &[String]) -> Vec<(&'static str, String)> {
         "{confirmed_calls} confirmed, {violating_calls} with violations, {unchecked_calls} not \
          checked"
     );
-    let (after, seconds) = (&at_risk.after, at_risk.seconds);
+    let after = &at_risk.after;
+    let seconds = at_risk.seconds;
     let mut rows = vec![
         ("log", result.log.clone()),
         ("restore", format!("{:.1} s", result.restore_seconds)),

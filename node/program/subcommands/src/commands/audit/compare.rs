@@ -72,7 +72,8 @@ pub(super) fn run(args: &CompareCopyArgs, output: Output) -> Result<Exit, Failur
             ));
         }
     }
-    let (records, report) = (comparison.records(), comparison.finish());
+    let records = comparison.records();
+    let report = comparison.finish();
     let mut verdict = assess(args, &records, &report, signed);
     if !is_understood && [args.from, args.to].contains(&None) {
         let advice = "leave that file out, or give both `--from` and `--to`";

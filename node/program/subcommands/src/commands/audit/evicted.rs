@@ -60,7 +60,8 @@ fn index_of(client: &AdminClient, wanted: &RecordToProve) -> Result<Option<u64>,
                 index = if is_reply { row.outcome_index } else { Some(row.index) };
             }
             Ok(CallLine::Error(text)) => {
-                let (exit, source) = (Exit::Inconclusive, text.into());
+                let exit = Exit::Inconclusive;
+                let source = text.into();
                 return Err(Failure::Proof { exit, source });
             }
             Ok(_) | Err(_) => {}

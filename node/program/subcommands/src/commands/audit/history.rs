@@ -296,7 +296,8 @@ impl ChangeListing {
                     return Ok(());
                 }
                 self.last = Some(change.clone());
-                let (actor, action) = (change.actor.clone(), change.action.clone());
+                let actor = change.actor.clone();
+                let action = change.action.clone();
                 self.rows.push(vec![seconds(&change.time), actor, action, name, change.summary()]);
                 self.flush(TABLE_ROWS_MAX)
             }

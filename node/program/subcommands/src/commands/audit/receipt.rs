@@ -177,8 +177,8 @@ fn records(
         return Err(ReceiptError::Export(Box::new(report)));
     }
     let unreadable = |error| ReceiptError::Read(args.export.clone(), error);
-    let (wanted, mut found) =
-        ([Some(claims.record), claims.outcome_record], [Value::Null, Value::Null]);
+    let wanted = [Some(claims.record), claims.outcome_record];
+    let mut found = [Value::Null, Value::Null];
     for record in SignedRecords::open(folder.path(), &report).map_err(unreadable)? {
         let (index, record) = record.map_err(unreadable)?;
         for (_, slot) in wanted.iter().zip(&mut found).filter(|(at, _)| **at == Some(index)) {

@@ -84,7 +84,8 @@ pub(super) fn retention(args: RetentionArgs, output: Output) -> Result<Exit, Fai
     let client = args.node.client()?;
     let mut setting: RetentionSetting = client.get(&RETENTION)?;
     if let Some(retention) = args.retention {
-        let (old, new) = (read_duration(&setting.retention), read_duration(&retention));
+        let old = read_duration(&setting.retention);
+        let new = read_duration(&retention);
         if !args.yes && new.is_some_and(|new| old.is_none_or(|old| new < old)) {
             return Err(failure(Exit::Usage, RetentionUnconfirmed(retention)));
         }

@@ -81,7 +81,8 @@ pub(super) fn run(witness: WitnessArgs) -> Result<Exit, Failure> {
 /// Asks a witness to sign the newest checkpoint of the audit log in `dir`. Returns the checkpoint
 /// with the witness's signature line.
 pub(super) fn ask(dir: &Path, witness: &Url) -> Result<String, WitnessRequestError> {
-    let (url, mut exchange) = (submission_url(witness.clone()), WitnessExchange::default());
+    let url = submission_url(witness.clone());
+    let mut exchange = WitnessExchange::default();
     loop {
         let asked = ask_once(&url, exchange.request(dir)?);
         let (status, body) = asked.map_err(|source| WitnessRequestError::Silent {

@@ -52,7 +52,8 @@ pub(super) struct ConfigFiles {
 
 impl ConfigFiles {
     pub(super) fn read(root: &Path) -> Result<(Self, Configuration), Failure> {
-        let (mut paths, mut entries) = (Vec::new(), 0);
+        let mut paths = Vec::new();
+        let mut entries = 0;
         if root.is_dir() {
             let listed = list(root, DEPTH_MAX, &mut paths, &mut entries);
             let path = root.to_owned();
@@ -62,8 +63,10 @@ impl ConfigFiles {
         } else {
             paths.push(root.to_owned());
         }
-        let (mut this, mut whole) = (Self::default(), Configuration::default());
-        let (mut unreadable, mut named) = (Vec::new(), BTreeSet::new());
+        let mut this = Self::default();
+        let mut whole = Configuration::default();
+        let mut unreadable = Vec::new();
+        let mut named = BTreeSet::new();
         let mut reader = YamlReader::default();
         for path in paths {
             if named.contains(&real(&path)) {
@@ -103,7 +106,8 @@ impl ConfigFiles {
     fn lint(&mut self, file: &SourceFile, text: &str) {
         let mut report = |line, path: &[&str], message: &str| {
             if self.warnings.len() < MESSAGES_MAX {
-                let (place, field) = (place(&file.path, line), path.join("."));
+                let place = place(&file.path, line);
+                let field = path.join(".");
                 self.warnings.push(format!("{place}: {field}: {message}"));
             } else if self.warnings.len() == MESSAGES_MAX {
                 self.warnings.push("further warnings about the files are not shown".to_owned());
@@ -121,7 +125,8 @@ impl ConfigFiles {
             let parts = finding.pointer.split('/').skip(1);
             let path: Vec<_> = parts.map(|one| one.replace("~1", "/").replace("~0", "~")).collect();
             let help = finding.help.iter().map(|help| format!("; {help}"));
-            let (message, help) = (&finding.message, help.collect::<String>());
+            let message = &finding.message;
+            let help = help.collect::<String>();
             // For an error inside a policy, show only the policy's name; the line locates it.
             let shown = path.get(..2).filter(|_| finding.line > 0);
             let object = shown.unwrap_or(&path).join(".");
@@ -240,7 +245,8 @@ impl ConfigFiles {
                 return;
             }
             let field = [section, name, "file"].map(str::to_owned);
-            let (place, file) = (self.place_of(&field, 0), file.display());
+            let place = self.place_of(&field, 0);
+            let file = file.display();
             self.errors.push(format!("{place}: {section}.{name}: `{file}`: {why}"));
         });
         text.ok()
@@ -280,7 +286,8 @@ impl ConfigFiles {
 fn list(dir: &Path, depth: usize, found: &mut Vec<PathBuf>, entries: &mut usize) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         let name = name.to_string_lossy().to_ascii_lowercase();
         *entries += 1;
         if depth == 0 || *entries > ENTRIES_MAX {

@@ -48,7 +48,8 @@ impl YamlOutline {
 
     /// How many parts of the path exist, and the line of the last one that does.
     pub(super) fn find(&self, path: &[String]) -> (usize, u64) {
-        let (mut level, mut found) = (self, (0, 0));
+        let mut level = self;
+        let mut found = (0, 0);
         for name in path {
             let Some(field) = level.get(name) else {
                 break;

@@ -47,7 +47,8 @@ impl YamlReader {
         text: &str,
     ) -> Result<(Vec<Configuration>, Vec<YamlOutline>), YamlError> {
         let placed = |error: Error| (error.location().map_or(0, |at| at.line()), explain(&error));
-        let (used, (nodes, bytes)) = (Rc::clone(&self.used), self.used.get());
+        let used = Rc::clone(&self.used);
+        let (nodes, bytes) = self.used.get();
         self.text_bytes += text.len();
         let nodes_left = self.nodes_max().saturating_sub(nodes);
         let bytes_left = self.bytes_max().saturating_sub(bytes);

@@ -252,7 +252,8 @@ pub(super) fn each_call(
     mut show: impl FnMut(u64, Vec<u8>) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
     let failed = |source| Failure::File { path: path.to_owned(), source };
-    let (mut reader, mut any) = (open(path)?, false);
+    let mut reader = open(path)?;
+    let mut any = false;
     for number in 1.. {
         let mut bytes = Vec::new();
         let read = (&mut reader).take(FILE_BYTES_MAX).read_until(b'\n', &mut bytes);
@@ -303,7 +304,9 @@ fn each_of_document(
         Ok(values) => values.into_iter().map(|one| one.get().as_bytes()).collect(),
         Err(_) => text.split(|byte| *byte == b'\n').collect(),
     };
-    let (mut number, mut counted, mut any) = (first_line, 0, false);
+    let mut number = first_line;
+    let mut counted = 0;
+    let mut any = false;
     for call in calls.into_iter().filter(|one| !one.trim_ascii().is_empty()) {
         // Each call is a part of `text`.
         let start = call.as_ptr().addr() - text.as_ptr().addr();

@@ -58,7 +58,8 @@ pub(in crate::commands) struct PolicyImportArgs {
 }
 
 pub(super) fn export(asked: &PolicyExportArgs, output: Output) -> Result<Exit, Failure> {
-    let (text, file) = (read_text(&asked.file)?, asked.file.display().to_string());
+    let text = read_text(&asked.file)?;
+    let file = asked.file.display().to_string();
     let tools = asked.tools.as_deref().map(read_tools).transpose()?;
     let stem = asked.file.file_stem().unwrap_or_default().to_string_lossy();
     let target = asked.target.as_deref().unwrap_or(&stem);
@@ -79,7 +80,9 @@ pub(super) fn export(asked: &PolicyExportArgs, output: Output) -> Result<Exit, F
             return Ok(Exit::Negative);
         }
     };
-    let (policies, schema, notes) = (&exported.policies, &exported.schema, &exported.notes);
+    let policies = &exported.policies;
+    let schema = &exported.schema;
+    let notes = &exported.notes;
     match (&asked.out, output) {
         (Some(dir), _) => {
             write(dir, [("policies.cedar", policies), ("schema.cedarschema", schema)])?;

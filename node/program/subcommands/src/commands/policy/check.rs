@@ -86,7 +86,9 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
     let found = all.iter().flat_map(|checked| &checked.findings);
     let (errors, warnings): (Vec<_>, Vec<_>) =
         found.partition(|finding| finding.severity == Severity::Error);
-    let (files, errors, warnings) = (all.len(), errors.len(), warnings.len());
+    let files = all.len();
+    let errors = errors.len();
+    let warnings = warnings.len();
     let mut verdict = Verdict::after(files, "name a policy file");
     verdict.failed_times(errors, "errors", "correct the errors above");
     if asked.deny_warnings {

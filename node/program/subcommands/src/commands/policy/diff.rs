@@ -83,7 +83,8 @@ struct ChangedDecision {
 
 pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failure> {
     // Load both before returning, so that the errors of both are printed.
-    let (old, new) = (current(&diff.old, diff.node)?, OfflineEvaluator::open(&diff.new)?);
+    let old = current(&diff.old, diff.node)?;
+    let new = OfflineEvaluator::open(&diff.new)?;
     let (Some(mut old), Some(mut new)) = (old, new) else {
         return Ok(Exit::Usage);
     };
@@ -138,7 +139,8 @@ fn changes(old: &OfflineEvaluator, new: &OfflineEvaluator) -> Vec<ShownChange> {
         parse(trial.text.clone(), &ProfileLimits::CALL)
             .expect("a policy that loads is within the bounds of a call")
     };
-    let (old, new) = (read(old), read(new));
+    let old = read(old);
+    let new = read(new);
     let changes = tollbook_policy::diff(old.root(), new.root()).into_iter();
     let shown = changes.map(|change| {
         let Change { direction, tool, old, new, text } = change;
@@ -164,14 +166,17 @@ fn evaluate(
             Err(fault) => {
                 calls.unreadable += 1;
                 if calls.unreadable <= UNREADABLE_SHOWN {
-                    let (file, why) = (path.display(), fault.line().message.unwrap_or_default());
+                    let file = path.display();
+                    let why = fault.line().message.unwrap_or_default();
                     warn(&format!("line {number} of `{file}` was not evaluated: {why}"));
                 }
                 return Ok(());
             }
         };
-        let (tool, arguments) = (call.tool(), call.arguments());
-        let (before, after) = (old.evaluate(&tool, arguments), new.evaluate(&tool, arguments));
+        let tool = call.tool();
+        let arguments = call.arguments();
+        let before = old.evaluate(&tool, arguments);
+        let after = new.evaluate(&tool, arguments);
         let direction = match (before.verdict == ALLOW, after.verdict == ALLOW) {
             (false, true) => {
                 calls.loosened += 1;
@@ -211,7 +216,8 @@ fn text(report: &DiffReport) -> String {
     }
     for ShownChange { direction, tool, old, new, text: what } in changes {
         let tool = tool.as_deref().map(|tool| findings::shown(tool, 256) + ": ");
-        let (tool, what) = (tool.unwrap_or_default(), findings::shown(what, 1024));
+        let tool = tool.unwrap_or_default();
+        let what = findings::shown(what, 1024);
         text += &format!("{direction:<8}  {tool}{what}\n");
         let place = |place: &Option<String>| {
             let place = place.as_deref().unwrap_or("-");

@@ -110,7 +110,8 @@ fn evaluate(
             Ok(call) => call,
             Err(fault) => return malformed(fault, eval.trace, is_table),
         };
-    let (tool, arguments) = (call.tool(), call.arguments());
+    let tool = call.tool();
+    let arguments = call.arguments();
     let trace = eval.trace.then(|| {
         let trace = trial.policy.trace_with_schema(
             &tool,

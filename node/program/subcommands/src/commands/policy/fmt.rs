@@ -35,7 +35,8 @@ pub(in crate::commands) fn run(fmt: &Fmt) -> Result<Exit, Failure> {
         });
     }
     let mut verdict = Verdict::after(fmt.files.len(), "name a policy file");
-    let (mut changed, mut unchanged) = (0_usize, 0_usize);
+    let mut changed = 0_usize;
+    let mut unchanged = 0_usize;
     for path in &fmt.files {
         let is_stdin = path == stdin;
         let text = text_of(path)?;

@@ -98,7 +98,8 @@ struct LogGaps {
 }
 
 pub(super) fn run(asked: LearnArgs, output: Output) -> Result<Exit, Failure> {
-    let (mut learner, margin) = (Learner::default(), asked.margin);
+    let mut learner = Learner::default();
+    let margin = asked.margin;
     if asked.ask {
         learner.ask_for_unseen();
     }

@@ -103,7 +103,8 @@ pub(super) fn classify(asked: &ClassifyArgs, output: Output) -> Result<Exit, Fai
 
 pub(super) fn run(asked: RecommendArgs, output: Output) -> Result<Exit, Failure> {
     let flagged = asked.facts.flagged_tools();
-    let (forgets, facts) = (asked.facts.forget_facts, asked.facts.read()?);
+    let forgets = asked.facts.forget_facts;
+    let facts = asked.facts.read()?;
     let mut found = if let Some(path) = &asked.tools {
         let tools = read_tools(path)?;
         if tools.is_empty() {
@@ -187,7 +188,8 @@ fn print(found: &Recommendation, whole: &impl Serialize, output: Output) -> Resu
 /// Prints how each tool is treated, on stderr.
 pub(in crate::commands) fn summarise(found: &Recommendation) {
     let rows = found.tools.iter().map(|one| {
-        let (tool, limit) = (&one.tool, out::or_dash(one.limit.as_deref()));
+        let tool = &one.tool;
+        let limit = out::or_dash(one.limit.as_deref());
         let owner = if one.owner_confirms { "owner's " } else { "" };
         let known = if one.known_values { ", unless known" } else { "" };
         let treatment = match &one.unless {

@@ -131,7 +131,8 @@ fn report(
     ago: Option<&str>,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let (name, digest) = (&*shadow.name, &*shadow.digest);
+    let name = &*shadow.name;
+    let digest = &*shadow.digest;
     note(&format!(
         "{} applied the shadow {digest:.12} at {}; reading its calls",
         shadow.author, shadow.applied
@@ -184,7 +185,8 @@ fn table(report: &ShadowReport) -> Result<(), Failure> {
     out::line("")?;
     let heads = ["calls", "tool", "active", "shadow", "rule", "last call"];
     out::list(Output::Table, &report.changes, &heads, |change| {
-        let (calls, rule) = (change.calls.to_string(), out::or_dash(change.rule.as_deref()));
+        let calls = change.calls.to_string();
+        let rule = out::or_dash(change.rule.as_deref());
         let cells =
             [&*calls, &change.tool, &change.active, &change.shadow, &rule, &change.last_call];
         cells.map(spelled_out).into()

@@ -254,7 +254,8 @@ fn run_step(
     let (got, trace) = match &call {
         Err(fault) => (fault.line(), None),
         Ok(call) => {
-            let (tool, arguments) = (call.tool(), call.arguments());
+            let tool = call.tool();
+            let arguments = call.arguments();
             let trace = trial.policy.trace(&tool, arguments, &trial.counters);
             covered.count(&trace);
             let shown = trace::ShownTrace::of(&trace, true);

@@ -25,7 +25,8 @@ pub(in crate::commands) fn run(
     SetTwoPerson { setting, break_glass, node }: SetTwoPerson,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let (client, path) = (node.client()?, ["second-person"]);
+    let client = node.client()?;
+    let path = ["second-person"];
     if let Some(former) = setting.filter(|it| *it != it.current()) {
         note(&format!("`{}` now means `everything`", former.name()));
     }

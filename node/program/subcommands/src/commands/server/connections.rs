@@ -128,7 +128,8 @@ fn add(rows: &mut ConnectionRows, record: &RecordFields<'_>) {
 /// The listed hosts and the observed ones, and whether every observed host could be included. A
 /// host that was only looked up needs no entry.
 fn allowlist(listed: &[String], rows: &[ConnectionRow]) -> (Vec<String>, bool) {
-    let (mut hosts, mut is_complete) = (listed.to_vec(), true);
+    let mut hosts = listed.to_vec();
+    let mut is_complete = true;
     let observed = ConnectionResult::Observed.name();
     for row in rows.iter().filter(|row| row.result == observed) {
         match (row.host.as_deref(), row.port) {

@@ -106,7 +106,8 @@ fn print(report: &AdvisoryReport) -> Result<(), Failure> {
     for it in &report.not_checked {
         out::line(&format!("not checked: {}: {}", it.server, it.reason))?;
     }
-    let (problems, listed) = (report.problem_count, report.problems.len());
+    let problems = report.problem_count;
+    let listed = report.problems.len();
     if problems > 0 {
         let first = (problems > listed).then(|| format!(", of which {listed} are listed"));
         let problems = plural(problems, "problem") + &first.unwrap_or_default();

@@ -73,7 +73,8 @@ pub(in crate::commands) struct ConnectOAuth {
 
 pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure> {
     let secret = asked.client_secret.map(|from| value("--client-secret", &from)).transpose()?;
-    let (client, runtime) = (asked.node.client()?, runtime()?);
+    let client = asked.node.client()?;
+    let runtime = runtime()?;
     let unanswered = |error| failure("TB-OAUTH-BROWSER", Exit::Failed, error);
     let listen = |port| runtime.block_on(Callback::listen(port)).map_err(unanswered);
     let (redirect, callback) = match asked.redirect {

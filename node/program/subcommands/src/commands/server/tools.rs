@@ -54,7 +54,8 @@ pub(super) fn accept(
     AcceptTools { server, hash, tools, definitions }: AcceptTools,
     output: Output,
 ) -> Result<(), Failure> {
-    let (client, path) = (server.node.client()?, ["servers", &server.name, "accept"]);
+    let client = server.node.client()?;
+    let path = ["servers", &server.name, "accept"];
     let listed = client.send(Method::POST, &path, &Acceptance { hash, tools, definitions })?;
     print(&listed, false, output)
 }

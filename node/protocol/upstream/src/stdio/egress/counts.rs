@@ -55,7 +55,8 @@ impl ConnectionCounts {
                 let count = std::mem::take(&mut unreported.count);
                 unreported.due = now.map(|now| now.after(REPEATS_REPORTED_EVERY));
                 if count > 0 {
-                    let (host, port) = (host.clone(), *port);
+                    let host = host.clone();
+                    let port = *port;
                     reports.push(ConnectionReport { server, grant, host, port, result, count });
                 }
                 count > 0
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_new_host_is_reported_at_once_and_its_repeats_a_minute_later() {
-        let (counts, start) = (ConnectionCounts::default(), Clock::default().moment());
+        let counts = ConnectionCounts::default();
+        let start = Clock::default().moment();
         let after = |seconds| {
             let reports = counts.take(Some(start.after(Duration::from_secs(seconds))));
             Vec::from_iter(reports.iter().map(|it| format!("{} {}", it.host, it.count)))

@@ -60,7 +60,8 @@ pub(super) fn respond(
     let is_reverse = question.qtype == QTYPE::TYPE(TYPE::PTR);
     match (!is_reverse).then(|| resolve(&name)).flatten() {
         Some(address) if question.qtype == QTYPE::TYPE(TYPE::A) => {
-            let (name, data) = (question.qname.clone(), RData::A(address.into()));
+            let name = question.qname.clone();
+            let data = RData::A(address.into());
             let record = ResourceRecord::new(name, CLASS::IN, TTL_SECONDS, data);
             response.answers.push(record);
         }

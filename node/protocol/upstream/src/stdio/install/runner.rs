@@ -67,7 +67,8 @@ impl PackageCommand {
             Runner::Uvx => (UVX_SWITCHES, UVX_VALUES),
         };
         let is_among = |word: &str, list: &str| list.split(' ').any(|it| it == word);
-        let (mut options, mut packages) = (Vec::new(), Vec::new());
+        let mut options = Vec::new();
+        let mut packages = Vec::new();
         let mut words = command.iter().map(String::as_str);
         let path = words.next()?.into();
         let target = loop {

@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn a_path_through_a_writable_folder_is_inside_it_wherever_it_ends() {
         let space = tempfile::tempdir().unwrap();
-        let (work, alias) = (space.path().join("work"), space.path().join("alias"));
+        let work = space.path().join("work");
+        let alias = space.path().join("alias");
         fs::create_dir(&work).unwrap();
         symlink(&work, &alias).unwrap();
         symlink("/usr", work.join("out")).unwrap();

@@ -33,7 +33,8 @@ pub(super) struct CoveredFolder<'a> {
 /// Enters a new mount namespace, and covers the data directory there. An error means that this
 /// system does not permit that, and that no path has changed.
 pub(super) fn enter(private: &Path) -> io::Result<CoveredFolder<'_>> {
-    let (user, group) = (getuid(), getgid());
+    let user = getuid();
+    let group = getgid();
     if user.is_root() {
         unshare(UnshareFlags::NEWNS)?;
     } else if is_restricted_by_apparmor() {

@@ -78,7 +78,8 @@ fn hand_over(sockets: &[OwnedFd], node: &UnixStream) -> io::Result<()> {
 /// Does what `ip link set lo up`, `ip address add` and `ip route add local default dev lo` do. The
 /// messages are defined in rtnetlink(7).
 fn make_all_addresses_local() -> io::Result<()> {
-    let (ipv4, index) = (libc::AF_INET.to_le_bytes()[0], LOOPBACK.to_ne_bytes());
+    let ipv4 = libc::AF_INET.to_le_bytes()[0];
+    let index = LOOPBACK.to_ne_bytes();
     let attribute = |kind: u16, value: [u8; 4]| {
         [&8_u16.to_ne_bytes()[..], &kind.to_ne_bytes(), &value].concat()
     };
@@ -86,11 +87,13 @@ fn make_all_addresses_local() -> io::Result<()> {
     let link = [[0; 4], index, up, up].concat();
     let local = attribute(libc::IFA_LOCAL, DUMMY_ADDRESS.octets());
     let address = [&[ipv4, 32, 0, libc::RT_SCOPE_UNIVERSE][..], &index, &local].concat();
-    let (table, origin) = (libc::RT_TABLE_LOCAL, libc::RTPROT_BOOT);
+    let table = libc::RT_TABLE_LOCAL;
+    let origin = libc::RTPROT_BOOT;
     let route = [ipv4, 0, 0, 0, table, origin, libc::RT_SCOPE_HOST, libc::RTN_LOCAL, 0, 0, 0, 0];
     let route = [&route[..], &attribute(libc::RTA_OIF, index)].concat();
 
-    let (family, kind) = (AddressFamily::NETLINK, SocketType::RAW);
+    let family = AddressFamily::NETLINK;
+    let kind = SocketType::RAW;
     let kernel = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, None)?;
     request(&kernel, libc::RTM_SETLINK, 0, &link)?;
     request(&kernel, libc::RTM_NEWADDR, libc::NLM_F_CREATE, &address)?;

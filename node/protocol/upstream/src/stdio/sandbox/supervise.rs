@@ -162,7 +162,8 @@ fn memory(pid: Pid) -> usize {
     let pages = fs::read_to_string(format!("/proc/{}/statm", pid.as_raw_nonzero()));
     let pages = pages.unwrap_or_default();
     let mut pages = pages.split(' ').map(|field| field.parse::<usize>().unwrap_or_default());
-    let (resident, shared) = (pages.nth(1).unwrap_or_default(), pages.next().unwrap_or_default());
+    let resident = pages.nth(1).unwrap_or_default();
+    let shared = pages.next().unwrap_or_default();
     resident.saturating_sub(shared).saturating_mul(page_size())
 }
 

@@ -83,7 +83,8 @@ fn implies(narrow: Placed<'_, Condition>, wide: Placed<'_, Condition>) -> bool {
     if narrow.read.input_test().is_some() || wide.read.input_test().is_some() {
         return digest(narrow.value) == digest(wide.value);
     }
-    let (one, two) = (narrow.value.get("value"), wide.value.get("value"));
+    let one = narrow.value.get("value");
+    let two = wide.value.get("value");
     let order = one.and_then(number).cmp(&two.and_then(number));
     match (narrow.read.operator, wide.read.operator) {
         (Gte, Gt) => order.is_gt(),

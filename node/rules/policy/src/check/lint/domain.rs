@@ -222,7 +222,8 @@ type RangeEnd = (Decimal, bool);
 
 /// Whether the lower and upper bounds leave an empty range.
 fn crossed(conditions: &[Placed<'_, Condition>]) -> bool {
-    let (mut lower, mut upper): (Option<RangeEnd>, Option<RangeEnd>) = (None, None);
+    let mut lower: Option<RangeEnd> = None;
+    let mut upper: Option<RangeEnd> = None;
     for condition in conditions {
         let (bound, is_lower) = match &condition.read.test {
             Predicate::Greater(bound) => ((*bound, false), true),

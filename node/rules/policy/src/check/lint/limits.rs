@@ -83,7 +83,8 @@ fn idle<'d>(
     charging: &BTreeMap<CounterIdentity<'d>, Vec<&[Placed<'d, Limit>]>>,
 ) {
     let covers = |other: &&Placed<'d, Limit>| {
-        let (one, other) = (limit.read, other.read);
+        let one = limit.read;
+        let other = other.read;
         one.counter == other.counter
             && one.scope == other.scope
             && one.window < other.window

@@ -130,7 +130,8 @@ fn names<'d>(findings: &mut Findings<'d>, root: Value<'d>) {
         match seen.get(&skeleton(&name)) {
             Some((other, first)) if *other != name => {
                 let line = findings.line_of(*first);
-                let (name, other) = (quoted(&name), quoted(other));
+                let name = quoted(&name);
+                let other = quoted(other);
                 let message =
                     format!("{name} looks like {other} on line {line}, but is a different name");
                 let help = "tool names are compared exactly; correct the name if it is misspelt";

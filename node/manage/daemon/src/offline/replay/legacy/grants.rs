@@ -94,7 +94,8 @@ impl StateReplay<'_> {
 
     /// Gives a grant the recorded fields. `None` if that fails.
     fn put_grant(&mut self, id: GrantId, change: &RecordedChange) -> Option<()> {
-        let (old, actor) = (self.state.grant(&id)?.clone(), || ACTOR.to_owned());
+        let old = self.state.grant(&id)?.clone();
+        let actor = || ACTOR.to_owned();
         let server = after(change, "server").map_or(Some(ServerId::ALL), server_id)?;
         if server == ServerId::ALL && old.server != server {
             self.run(PartCommand::Remove { actor: actor(), grant: id, server: old.server });

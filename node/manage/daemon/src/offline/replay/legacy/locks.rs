@@ -13,7 +13,8 @@ impl StateReplay<'_> {
         change: &RecordedChange,
     ) -> Result<ChangeResult, ReplayError> {
         let id = LockId::parse(&change.target).ok_or(ReplayError::Refused("a lock"))?;
-        let (actor, until) = (ACTOR.to_owned(), time_after(change, "expires"));
+        let actor = ACTOR.to_owned();
+        let until = time_after(change, "expires");
         if !matches!(&*change.action, "lock_add" | "lock_set") {
             self.forget_missing(change);
             self.run(LockCommand::Remove { actor, id });

@@ -13,7 +13,8 @@ impl StateReplay<'_> {
     /// `None` if the record cannot be read, or restricts an object that the replay lacks. The
     /// operator creates that object again, without its team and its guardrails.
     pub(super) fn team_commands(&self, change: &RecordedChange) -> Option<Vec<TeamCommand>> {
-        let (actor, name) = (ACTOR.to_owned(), change.target.clone());
+        let actor = ACTOR.to_owned();
+        let name = change.target.clone();
         let command = match &*change.action {
             "team_put" => {
                 let description = after(change, "description").unwrap_or_default().to_owned();

@@ -30,7 +30,8 @@ impl StateReplay<'_> {
         &mut self,
         change: &RecordedChange,
     ) -> Result<ChangeResult, ReplayError> {
-        let (actor, owner) = (ACTOR.to_owned(), change.name.clone());
+        let actor = ACTOR.to_owned();
+        let owner = change.name.clone();
         Ok(match &*change.action {
             "owner_remove" => {
                 let target = self.user_target(&owner)?;
@@ -103,7 +104,8 @@ impl StateReplay<'_> {
                     Some(group) => setting.groups.insert(change.name.clone(), group.to_owned()),
                     None => setting.groups.remove(&change.name),
                 };
-                let (is_enabled, groups) = (setting.is_enabled, setting.groups);
+                let is_enabled = setting.is_enabled;
+                let groups = setting.groups;
                 Some(ScimCommand::Configure { actor, is_enabled, groups })
             }
             _ => ScimId::parse(&change.target).and_then(|id| self.provisioning(id, change)),

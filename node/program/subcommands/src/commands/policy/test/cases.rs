@@ -146,7 +146,8 @@ struct CaseReader<'d> {
 impl<'d> CaseReader<'d> {
     fn error(&mut self, code: &str, value: Value<'d>, message: String, help: Option<String>) {
         if self.found.len() < FINDINGS_MAX {
-            let (text, root) = (self.json.text(), Some(self.json.root()));
+            let text = self.json.text();
+            let root = Some(self.json.root());
             let what = (code, message, help);
             self.found.push(finding(text, root, value.offset(), what));
         }
@@ -212,8 +213,8 @@ impl<'d> CaseReader<'d> {
     fn file(&mut self, root: Value<'d>) -> Option<Cases> {
         let all = root.get("cases").filter(|all| !all.is_empty());
         let only_stories = all.is_some_and(|all| all.elements().all(is_story));
-        let (known, needed) =
-            (["policy", "cases", "description", "guardrails"], if only_stories { 0 } else { 2 });
+        let known = ["policy", "cases", "description", "guardrails"];
+        let needed = if only_stories { 0 } else { 2 };
         let [policy, cases, description, guardrails] =
             self.fields(root, "a test file", known, needed)?;
         if let Some(guardrails) = guardrails {

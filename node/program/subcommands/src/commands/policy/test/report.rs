@@ -24,7 +24,8 @@ pub(super) fn text(report: &TestReport) -> String {
     for coverage in &report.coverage {
         text += &covered(coverage);
     }
-    let (passed, failed) = (report.passed, report.failed);
+    let passed = report.passed;
+    let failed = report.failed;
     text + &format!("{}, {passed} as expected, {failed} not\n", plural(passed + failed, "case"))
 }
 
@@ -71,12 +72,14 @@ fn covered(coverage: &Coverage) -> String {
     let policy = shown(&coverage.policy, 1024);
     let mut text = format!("{policy}: {} of {all} rules denied a call\n", all - missed.len());
     for one in missed {
-        let (rule, pointer) = (shown(&one.rule, TEXT_CHARS), shown(&one.pointer, TEXT_CHARS));
+        let rule = shown(&one.rule, TEXT_CHARS);
+        let pointer = shown(&one.pointer, TEXT_CHARS);
         text += &format!("  no test case is denied by {rule} ({pointer})\n");
     }
     for one in coverage.one_sided() {
         let what = if one.held == 0 { "never true" } else { "always true" };
-        let (rule, pointer) = (shown(&one.rule, TEXT_CHARS), shown(&one.pointer, TEXT_CHARS));
+        let rule = shown(&one.rule, TEXT_CHARS);
+        let pointer = shown(&one.pointer, TEXT_CHARS);
         text += &format!("  {what}: {rule} ({pointer})\n");
     }
     text
@@ -84,14 +87,16 @@ fn covered(coverage: &Coverage) -> String {
 
 /// The report as `JUnit` XML, for CI servers.
 pub(super) fn junit(report: &TestReport) -> String {
-    let (tests, failures) = (report.passed + report.failed, report.failed);
+    let tests = report.passed + report.failed;
+    let failures = report.failed;
     let mut xml = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
          <testsuites name=\"tollbook policy test\" tests=\"{tests}\" failures=\"{failures}\">\n"
     );
     for TestFileResult { file, policy, digest, cases } in &report.files {
         let failures = cases.iter().filter(|case| !case.ok).count();
-        let (file, policy) = (escaped(file), escaped(policy));
+        let file = escaped(file);
+        let policy = escaped(policy);
         xml += &format!(
             "  <testsuite name=\"{file}\" tests=\"{}\" failures=\"{failures}\" errors=\"0\" \
              skipped=\"0\">\n    <properties>\n      \
@@ -108,7 +113,8 @@ pub(super) fn junit(report: &TestReport) -> String {
 }
 
 fn test_case(case: &CaseResult, policy: &str, file: &str) -> String {
-    let (name, line) = (escaped(&case.name), case.line);
+    let name = escaped(&case.name);
+    let line = case.line;
     let head = format!(
         "    <testcase classname=\"{policy}\" name=\"{name}\" file=\"{file}\" line=\"{line}\""
     );

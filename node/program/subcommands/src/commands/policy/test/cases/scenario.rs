@@ -249,7 +249,8 @@ impl<'d> CaseReader<'d> {
         kind: &'static str,
         step: Value<'d>,
     ) -> Option<Effect> {
-        let (what, is_server) = ("this step", |name: &str| story.servers.contains(name));
+        let what = "this step";
+        let is_server = |name: &str| story.servers.contains(name);
         Some(match kind {
             "wait" => {
                 let [time] = self.fields(step, what, [kind], 1)?;
