@@ -105,7 +105,8 @@ pub(crate) fn with_denials<T>(denied: &Target, load: impl FnOnce() -> T) -> T {
 pub(crate) fn in_turns(
     targets: &[&Target],
     connections: usize,
-    (turn, settled_after): (Duration, Duration),
+    turn: Duration,
+    settled_after: Duration,
 ) -> std::io::Result<Vec<u64>> {
     let begin = std::time::Instant::now();
     let calls: Vec<AtomicU64> = targets.iter().map(|_| AtomicU64::new(0)).collect();

@@ -138,7 +138,7 @@ fn play(
     let calls = Calls::default();
     let revoked = Revoked::default();
     let mut broken = Vec::new();
-    let tally = under_faults(chaos, (&nodes, disks), &proxy, &holders, (&calls, &revoked))?;
+    let tally = under_faults(chaos, &nodes, disks, &proxy, &holders, &calls, &revoked)?;
     broken.extend(nodes.iter().filter_map(Node::ended));
     for holder in &holders {
         broken.extend(use_up(&calls, &nodes, holder, limit));
@@ -215,10 +215,12 @@ fn set_up(
 /// Makes calls at all nodes while injecting faults.
 fn under_faults(
     chaos: &Chaos,
-    (nodes, disks): (&[Node], &[Disk]),
+    nodes: &[Node],
+    disks: &[Disk],
     proxy: &Proxy,
     holders: &[GrantAccess],
-    (calls, revoked): (&Calls, &Revoked),
+    calls: &Calls,
+    revoked: &Revoked,
 ) -> Result<Tally, HarnessError> {
     let stop = AtomicBool::new(false);
     let end = Instant::now() + Duration::from_secs(chaos.seconds);

@@ -120,7 +120,7 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
         let etcd = Etcd::start(home.path(), count)?;
         let mut members = Members::start(count)?;
         for clients in CLIENTS {
-            let (ours, theirs) = turns((&mut members, count), &etcd, clients, seconds)?;
+            let (ours, theirs) = turns(&mut members, count, &etcd, clients, seconds)?;
             println!("  {clients} clients: decisions {}", ours.shown());
             println!("  {clients} clients: etcd's puts {}", theirs.shown());
             rows.push(row(count, clients, ours, theirs));
@@ -131,7 +131,8 @@ pub(super) fn run(seconds: u64) -> Result<Vec<Row>, HarnessError> {
 
 /// Measures both systems alternately and returns their medians.
 fn turns(
-    (members, count): (&mut Members, usize),
+    members: &mut Members,
+    count: usize,
     etcd: &Etcd,
     clients: usize,
     seconds: u64,

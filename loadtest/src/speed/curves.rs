@@ -39,7 +39,8 @@ impl Curve {
         Self { file, title, bars: Vec::new(), rows: Vec::new() }
     }
 
-    fn add(&mut self, label: String, (rate, p50_us): (u64, u64)) {
+    fn add(&mut self, label: String, measured: (u64, u64)) {
+        let (rate, p50_us) = measured;
         let shown = format!("{rate}/s, p50 {}", millis(p50_us));
         self.rows.push(Row::plain(&label, shown.clone()));
         self.bars.push(Bar { label, value: rate, shown, ours: true });

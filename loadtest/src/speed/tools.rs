@@ -36,7 +36,7 @@ pub(super) fn rate(connections: usize) -> Result<Row, HarnessError> {
     let without = gateway.target_under("none", POLICY)?;
     // This order cancels out a steady drift in the machine's speed.
     let turns = [&with, &without, &without, &with].repeat(ROUNDS);
-    let calls = drive::in_turns(&turns, connections, (TURN, SETTLED_AFTER))?;
+    let calls = drive::in_turns(&turns, connections, TURN, SETTLED_AFTER)?;
     let round = |[first, second, third, fourth]: &[u64; 4]| {
         (first + fourth) * 1000 / (second + third).max(1)
     };

@@ -98,9 +98,10 @@ pub fn unpack_folder(
 pub fn unpack(
     archive: &Archive,
     keys: Option<&Arc<dyn ObjectStore>>,
-    (into, purpose): (&Path, UnpackPurpose),
+    target: (&Path, UnpackPurpose),
     tell: &mut dyn FnMut(&str),
 ) -> Result<Unpacked, ArchiveError> {
+    let (into, purpose) = target;
     fs::create_dir_all(into).map_err(ArchiveError::at(into))?;
     // Asked first, so that the listings below have all that these records require.
     let settled = if purpose == UnpackPurpose::Verify { archive.settled_size()? } else { 0 };

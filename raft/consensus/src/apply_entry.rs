@@ -125,7 +125,8 @@ impl<E: Engine> EntryApplier<E> {
 
     /// Stamps the data directory with a new cluster version before any data of that version is
     /// written, so that older binaries refuse to open it. Fails if this binary does not support it.
-    pub(crate) fn reach(&self, (before, version): (u16, u16), index: u64) -> io::Result<()> {
+    pub(crate) fn reach(&self, versions: (u16, u16), index: u64) -> io::Result<()> {
+        let (before, version) = versions;
         if version <= before {
             return Ok(());
         }

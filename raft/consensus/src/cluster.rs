@@ -398,9 +398,9 @@ async fn launch<E: Engine>(
     let applied = (feeds.progress, feeds.changes);
     let stored = StoredState::new(&shared.engine, options.snapshot_bytes_limit);
     tasks.spawn(stored.clone().measure_regularly(shared.away, stop.clone()));
-    let state = (state, stored);
+
     let cluster = Cluster {
-        replica: Replica::new(queue, state, applied, members, clock),
+        replica: Replica::new(queue, state, stored, applied, members, clock),
         sealed: feeds.sealed,
         reach: feeds.backfill.reach(),
         counters: shared.counters,

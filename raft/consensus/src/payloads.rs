@@ -70,9 +70,10 @@ impl fmt::Debug for Payloads {
 impl Payloads {
     pub(crate) fn new<E: Engine>(
         engine: &Arc<E>,
-        (fetch, members): (Fetch, BackfillSources),
+        peers: (Fetch, BackfillSources),
         snapshots: SnapshotCount,
     ) -> Self {
+        let (fetch, members) = peers;
         let shared = PayloadsShared {
             engine: Arc::<E>::downgrade(engine),
             sources: PayloadSources { fetch, members },

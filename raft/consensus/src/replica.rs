@@ -42,11 +42,13 @@ impl std::fmt::Debug for Replica {
 impl Replica {
     pub(crate) fn new(
         queue: CommandQueue,
-        (state, stored): (SharedState, StoredState),
-        (progress, changes): (watch::Receiver<Progress>, ChangePublisher),
+        state: SharedState,
+        stored: StoredState,
+        applied: (watch::Receiver<Progress>, ChangePublisher),
         members: Members,
         clock: WallClock,
     ) -> Self {
+        let (progress, changes) = applied;
         Self { queue, state, stored, progress, changes, members, clock }
     }
 

@@ -142,7 +142,7 @@ impl<E: Engine> StateMachine<E> {
         let applied = self.outlets.away.run_if(may_take_long, apply).await?;
         // Waiters are notified on this thread, where many of them run.
         let notify = |(effects, frame_bytes)| {
-            self.count((index, logged), &effects, frame_bytes);
+            self.count(index, logged, &effects, frame_bytes);
             self.tell(index, place, effects);
         };
         catch_unwind(AssertUnwindSafe(|| applied.map(notify))).ok()
@@ -162,7 +162,7 @@ impl<E: Engine> StateMachine<E> {
     }
 
     /// Counts the entry's writes, and requests a flush, a sync or a seal when one is due.
-    fn count(&mut self, (index, logged): (u64, usize), effects: &Effects, frame_bytes: u64) {
+    fn count(&mut self, index: u64, logged: usize, effects: &Effects, frame_bytes: u64) {
         let rows = effects.writes.iter();
         let rows = rows.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
         let unflushed = &mut self.unflushed;

@@ -334,10 +334,10 @@ impl State {
     fn admin_command(&mut self, entry: &mut Entry, command: AdminCommand) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             AdminCommand::RoleAssign { actor, role, replaces } => {
-                self.role_assign(entry, &actor, (role, Vec::new()), replaces)
+                self.role_assign(entry, &actor, role, Vec::new(), replaces)
             }
             AdminCommand::RolesAssign { actor, role, further, replaces } => {
-                self.role_assign(entry, &actor, (role, further), replaces)
+                self.role_assign(entry, &actor, role, further, replaces)
             }
             AdminCommand::SsoRoles { user, rules, role, further } => {
                 self.sso_role(entry, &user, rules, Some((role, further)))
@@ -346,10 +346,10 @@ impl State {
                 self.sso_role(entry, &user, rules, role.zip(Some(Vec::new())))
             }
             AdminCommand::UserRename { actor, from, to } => {
-                self.user_rename(entry, &actor, (&from, &to))
+                self.user_rename(entry, &actor, &from, &to)
             }
             AdminCommand::ToolReject { actor, server, hash } => {
-                self.tool_reject(entry, &actor, (server, hash))
+                self.tool_reject(entry, &actor, server, hash)
             }
             AdminCommand::ToolsPin { actor, server, hashes } => {
                 self.tools_pin(entry, &actor, server, hashes)

@@ -72,7 +72,7 @@ impl State {
     ) -> CommandStepResult {
         match command {
             CheckCommand::Put { actor, name, settings, expected } => {
-                self.check_put(entry, (&actor, name), settings, expected)
+                self.check_put(entry, &actor, name, settings, expected)
             }
             CheckCommand::Remove { actor, name } => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
@@ -94,7 +94,8 @@ impl State {
     fn check_put(
         &mut self,
         entry: &mut Entry,
-        (actor, name): (&str, String),
+        actor: &str,
+        name: String,
         settings: CheckSettings,
         expected: u64,
     ) -> CommandStepResult {

@@ -74,7 +74,7 @@ impl State {
                 Ok(self.remove_values(entry, &actor, holder, &set, values))
             }
             KnownCommand::Learn { grant, call, policy, values, fingerprints } => {
-                self.learn(entry, (grant, call, policy), values, &fingerprints)
+                self.learn(entry, grant, call, policy, values, &fingerprints)
             }
             KnownCommand::Decide(review) => self.review_call(entry, review, None),
             KnownCommand::SuppliedReset { actor, holder } => {
@@ -162,7 +162,9 @@ impl State {
     fn learn(
         &mut self,
         entry: &mut Entry,
-        (id, call, policy): (GrantId, CallId, PolicyDigest),
+        id: GrantId,
+        call: CallId,
+        policy: PolicyDigest,
         mut new: SealedValues,
         fingerprints: &[ValueFingerprint],
     ) -> CommandStepResult {

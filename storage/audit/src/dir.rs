@@ -283,7 +283,7 @@ impl VerifyInputs {
         let passed = passed.filter(|_| extent == VerifyExtent::Pruned).collect();
         let kept = held.extract_if(.., |held| held.size() <= first).collect();
         let tree = skipped.as_ref().filter(|_| tiles.is_none());
-        let of_old = prune::compare(&log, &trust, (origin.as_deref(), tree), (kept, passed))?;
+        let of_old = prune::compare(&log, &trust, origin.as_deref(), tree, kept, passed)?;
         Ok(Self {
             log,
             trust,

@@ -43,8 +43,10 @@ impl SignedKeyChange {
     #[must_use]
     pub fn new(
         epoch: u32,
-        (former, former_signature): (&VerifierKey, Option<&[u8; 64]>),
-        (new, signature): (&VerifierKey, &[u8; 64]),
+        former: &VerifierKey,
+        former_signature: Option<&[u8; 64]>,
+        new: &VerifierKey,
+        signature: &[u8; 64],
     ) -> Option<Self> {
         let parts: [&[u8]; 5] = [
             &epoch.to_be_bytes(),

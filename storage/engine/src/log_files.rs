@@ -381,7 +381,7 @@ impl LogFilesState {
     fn encode(&mut self, body: &LogOperation<'_>) {
         let numbers = WriteNumbers { number: self.numbers.number + 1, ..self.numbers };
         let stamp = self.newest().stamp;
-        record::write(&mut self.buffer, (stamp, numbers), body);
+        record::write(&mut self.buffer, stamp, numbers, body);
     }
 
     /// Appends the encoded record to the newest file, and preallocates more space if needed.
@@ -524,7 +524,7 @@ impl LogFilesState {
             (self.numbers, at) = (record.numbers, record.end);
         }
         if newest {
-            self.wipe(path, &file, (&bytes, at, stamp))?;
+            self.wipe(path, &file, &bytes, at, stamp)?;
         }
         self.files.push_back(LogFile { number, stamp, file: Arc::new(file) });
         (self.end, self.laid_out) = (at as u64, bytes.len() as u64);
@@ -537,7 +537,9 @@ impl LogFilesState {
         &self,
         path: &Path,
         file: &File,
-        (bytes, at, stamp): (&[u8], usize, u64),
+        bytes: &[u8],
+        at: usize,
+        stamp: u64,
     ) -> Result<(), EngineError> {
         let mut later = record::behind(bytes, at, stamp).peekable();
         if later.peek().is_none() {

@@ -148,10 +148,11 @@ impl std::fmt::Debug for PayloadAccess<'_> {
 /// Verifies a chain of logs, and then tests the calls that ran against an auditor's policy.
 pub fn recheck_against<'a>(
     logs: Vec<LogToTest<'_>>,
-    (rules, population): (&'a AuditorPolicy, &'a Population),
+    rules: &'a AuditorPolicy,
+    population: &'a Population,
     tell: TellEvent<'a>,
 ) -> Result<WorkingPaper, RecheckError> {
-    test_logs("test of a policy", logs, (population, tell), |draft, chain| {
+    test_logs("test of a policy", logs, population, tell, |draft, chain| {
         let mut test = PolicyTest::new(rules, draft);
         let mut violating = 0;
         for ChainedLog { folder, verification, mut payloads, pass } in chain {

@@ -30,11 +30,12 @@ use crate::recheck::{CallPayloads, LogToTest, Population, RecheckError, TellEven
 /// Verifies a chain of logs, and then matches its calls with the rows.
 pub fn reconcile<'a>(
     logs: Vec<LogToTest<'_>>,
-    (rows, population): (LedgerRows<'a>, &'a Population),
+    rows: LedgerRows<'a>,
+    population: &'a Population,
     tell: TellEvent<'a>,
 ) -> Result<WorkingPaper, RecheckError> {
     let needs_results = rows.options.reads_results();
-    test_logs("reconciliation", logs, (population, tell), |draft, chain| {
+    test_logs("reconciliation", logs, population, tell, |draft, chain| {
         let mut matcher = RowMatcher::new(rows, draft);
         for ChainedLog { folder, verification, mut payloads, .. } in chain {
             if needs_results && let CallPayloads::Export(reader) = &mut payloads {

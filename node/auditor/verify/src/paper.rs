@@ -61,7 +61,8 @@ impl AuditorFiles {
     /// Reads a text file with `parse`, and notes its digest.
     pub(crate) fn read<T>(
         &mut self,
-        (label, path): (&'static str, &Path),
+        label: &'static str,
+        path: &Path,
         decode: impl FnOnce(&[u8]) -> Result<String, String>,
         parse: impl FnOnce(String) -> Result<T, String>,
     ) -> Result<T, CommandFailure> {

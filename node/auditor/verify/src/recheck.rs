@@ -44,10 +44,9 @@ pub fn run(
 ) -> Result<Exit, CommandFailure> {
     if let Some(policy) = &args.against {
         let mut files = AuditorFiles::default();
-        let mut rules =
-            files.read(("policy", policy), decode_whole, |it| AuditorPolicy::new(&it))?;
+        let mut rules = files.read("policy", policy, decode_whole, |it| AuditorPolicy::new(&it))?;
         if let Some(facts) = &args.facts {
-            files.read(("facts", facts), decode_whole, |text| rules.supply(&text))?;
+            files.read("facts", facts, decode_whole, |text| rules.supply(&text))?;
         }
         let run = PaperRun {
             evidence: &args.evidence,
@@ -56,7 +55,7 @@ pub fn run(
             output,
         };
         return args.paper.run(run, logs, |logs, population, tell| {
-            recheck::recheck_against(logs, (&rules, population), tell)
+            recheck::recheck_against(logs, &rules, population, tell)
         });
     }
     let identities = args.evidence.identities()?;

@@ -89,7 +89,7 @@ pub fn run(
 ) -> Result<Exit, CommandFailure> {
     let mut files = AuditorFiles::default();
     let LedgerMapping { mut options, tools, servers, absent, encoding } = match &args.mapping {
-        Some(path) => files.read(("mapping", path), decode_whole, |it| LedgerMapping::read(&it))?,
+        Some(path) => files.read("mapping", path, decode_whole, |it| LedgerMapping::read(&it))?,
         None => LedgerMapping { options: args.options_of_flags(), ..LedgerMapping::default() },
     };
     let mut population = args.paper.population()?;
@@ -104,10 +104,11 @@ pub fn run(
     options.decimal_mark = mark.or(options.decimal_mark);
     let encoding = args.encoding.as_deref().or(encoding.as_deref());
     let rows = files.read(
-        ("file", &args.rows),
+        "file",
+        &args.rows,
         |bytes| decode(bytes, encoding),
         |text| LedgerRows::read(text, &options),
     )?;
     let run = PaperRun { evidence: &args.evidence, files, population, output };
-    args.paper.run(run, logs, |logs, population, tell| reconcile(logs, (rows, population), tell))
+    args.paper.run(run, logs, |logs, population, tell| reconcile(logs, rows, population, tell))
 }

@@ -126,10 +126,11 @@ enum EventStreamEnd {
 /// Relays between stdio and the endpoint until the client closes stdin and has all responses.
 pub async fn connect(
     target: Target,
-    (bearer, sign_in): (GatewayAccess, Option<SignInClient>),
+    access: (GatewayAccess, Option<SignInClient>),
     stdin: impl AsyncRead + Unpin,
     stdout: impl AsyncWrite + Unpin + Send + 'static,
 ) -> std::io::Result<()> {
+    let (bearer, sign_in) = access;
     let clock = Clock::default();
     let tasks = TaskTracker::new();
     let (answers, lines) = mpsc::channel(LINES_MAX);

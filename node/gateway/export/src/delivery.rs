@@ -68,9 +68,10 @@ impl ReceiverClient {
     pub async fn post(
         &self,
         target: &Target,
-        (content_type, mut headers): (&'static str, HeaderMap),
+        head: (&'static str, HeaderMap),
         body: Bytes,
     ) -> Result<ReceiverResponse, DeliveryError> {
+        let (content_type, mut headers) = head;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         headers.insert(USER_AGENT, HeaderValue::from_static("tollbook"));
         let request = Outgoing { method: Method::POST, headers, body };

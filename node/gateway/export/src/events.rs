@@ -181,12 +181,12 @@ impl ExportReader {
         let encoding = &self.encoding;
         let out = &mut self.event;
         out.clear();
-        let flat = || FlatEvent::of(&self.quoted_log, (index, record), intent);
+        let flat = || FlatEvent::of(&self.quoted_log, index, record, intent);
         let event = match encoding.format {
             EventFormat::Raw => {
                 let log = &encoding.log;
                 serde_json::to_writer(&mut *out, &RawEvent { log, index, record }).ok()?;
-                framing::write(encoding, (time_of(record)?, "record", false), out, body);
+                framing::write(encoding, time_of(record)?, "record", false, out, body);
                 return Some(());
             }
             _ if flat::is_internal(record.as_bytes()) => return Some(()),
@@ -198,8 +198,8 @@ impl ExportReader {
                 event
             }
         };
-        let header = (event.time, event.name, event.is_warning());
-        framing::write(encoding, header, out, body);
+
+        framing::write(encoding, event.time, event.name, event.is_warning(), out, body);
         Some(())
     }
 }

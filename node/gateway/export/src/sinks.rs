@@ -52,7 +52,8 @@ impl EventSink {
     /// Validates the settings without connecting. `folder` is where this node writes export files.
     pub fn new(
         client: &ReceiverClient,
-        (name, settings): (&str, &DestinationSettings),
+        name: &str,
+        settings: &DestinationSettings,
         folder: Option<&Path>,
     ) -> Result<Self, DeliveryError> {
         let url = settings.url.as_deref().unwrap_or("");

@@ -169,7 +169,7 @@ async fn evaluated(
         }
     };
     if let Some((part, edits, name)) = found {
-        return servers::send_on(client, part, (edits.finish(), name.as_deref()), answer).await;
+        return servers::send_on(client, part, edits.finish(), name.as_deref(), answer).await;
     }
     // Let the first server's pipeline reject the request and record the denial.
     match allowing.into_iter().chain(parts).next() {

@@ -347,7 +347,8 @@ impl Call {
     /// Builds the call's element of an intent.
     pub(crate) fn element(
         &self,
-        (tool_definition, decision): (Option<[u8; 32]>, Decision),
+        tool_definition: Option<[u8; 32]>,
+        decision: Decision,
         commitments: Vec<(SmolStr, [u8; 32])>,
     ) -> Element {
         let keys = self.message().map(Message::argument_keys).unwrap_or_default();

@@ -28,8 +28,9 @@ pub(crate) fn verify(
     replica: &Replica,
     key: &ClientTokenKey,
     inbound: &Inbound,
-    (scheme, text): (&str, &str),
+    token: (&str, &str),
 ) -> Result<Arc<VerifiedJwt>, Unauthenticated> {
+    let (scheme, text) = token;
     let proven = inbound.sender.dpop_key();
     inbound.proof.map_err(|fault| Unauthenticated::Sender(fault, None))?;
     if !scheme.eq_ignore_ascii_case(proven.map_or("bearer", |_| "dpop")) {

@@ -196,10 +196,12 @@ impl Committers {
     /// ciphertext, whatever the capture setting is. An erased day has no key, and so no such text.
     pub(crate) async fn encrypt_text(
         &self,
-        (grant, call): (GrantId, CallId),
-        (path, text): (&str, &str),
+        ids: (GrantId, CallId),
+        path: &str,
+        text: &str,
         within: Duration,
     ) -> Result<Option<([u8; 32], Ciphertext)>, Refusal> {
+        let (grant, call) = ids;
         let mut wanted = WantedEvidence::by(None, None);
         wanted.rule.capture = Some(Capture::Arguments);
         let committer = self.of_call(grant, call, &wanted, within).await?;

@@ -39,9 +39,10 @@ pub fn seal(secret: &PayloadSecret, grant: GrantId, day: u32, key: &DayKey) -> S
 /// Decrypts a day key. `None` if it has yet to be read from disk, or `secret` lacks its generation.
 pub fn open(
     stored: StoredDayKey,
-    (grant, day): (GrantId, u32),
+    key_id: (GrantId, u32),
     secret: impl FnOnce(u32) -> Option<PayloadSecret>,
 ) -> Option<DayKey> {
+    let (grant, day) = key_id;
     match stored {
         StoredDayKey::Plain(key) => Some(key),
         StoredDayKey::Sealed(SealedDayKey { generation, bytes }) => {

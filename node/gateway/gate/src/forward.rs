@@ -79,7 +79,8 @@ fn count_outcome(
     gateway: &Gateway,
     grant: &Grant,
     outcome: &CallOutcome,
-    (answer, after_us): (&mut ResponseSender, u64),
+    answer: &mut ResponseSender,
+    after_us: u64,
 ) {
     let status = outcome.status;
     let duration_us = outcome.duration_us;
@@ -154,7 +155,7 @@ pub(crate) async fn forward(
         evidence: classified.evidence,
         credentials: exchange.sent.credentials.lock().clone(),
     };
-    count_outcome(gateway, grant, &outcome, (answer, after_us));
+    count_outcome(gateway, grant, &outcome, answer, after_us);
     let reply = classified.reply.map(|reply| typed(answer, reply));
     Forwarded {
         outcome,

@@ -220,10 +220,11 @@ impl Gateway {
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let deadlines = SharedDeadlines::new(deadlines);
-        let of_ledger = (deadlines.clone(), told, tasks.clone());
+
         Self {
             policies: Policies::new(
-                (committers.value_keys(), Arc::new(checks)),
+                committers.value_keys(),
+                Arc::new(checks),
                 Arc::clone(&health),
                 approvals,
                 Arc::clone(&servers.broker),
@@ -232,7 +233,9 @@ impl Gateway {
                 replica.clone(),
                 clock,
                 &limits,
-                of_ledger,
+                deadlines.clone(),
+                told,
+                tasks.clone(),
                 (committers, signer),
                 sso_url,
             ),

@@ -223,7 +223,8 @@ impl Inbound {
     /// Runs the checks that precede authentication. The result is boxed, because each `async fn`
     /// that takes it by value would copy it twice.
     pub(crate) fn accept(
-        (request, path): (Request<Incoming>, RequestPath),
+        request: Request<Incoming>,
+        path: RequestPath,
         source: Option<IpAddr>,
         received: Moment,
         names: &AllowedNames,
@@ -235,7 +236,7 @@ impl Inbound {
             Some(source) => identify(&head, source, names),
             None => (RequestSender::passed(&head.headers), Ok(None)),
         };
-        match check((&head, path), source.is_some().then_some(names), server_named) {
+        match check(&head, path, source.is_some().then_some(names), server_named) {
             Ok((server, aggregate)) => Ok(Box::new(Self {
                 method: head.method,
                 server,
@@ -272,10 +273,11 @@ impl Inbound {
     /// Reads the body, at most `bytes_max` of it, within `time`.
     pub(crate) async fn take_body(
         &mut self,
-        (bytes_max, memory): (usize, BodyMemory),
+        bytes_max: usize,
+        memory: BodyMemory,
         time: Duration,
     ) -> Result<Bytes, Refusal> {
-        let body = self.body.take((bytes_max, memory), time).await?;
+        let body = self.body.take(bytes_max, memory, time).await?;
         if let Some(receipt) = &self.receipt {
             receipt.request_sha256.get_or_init(|| sha256_hex(&body));
         }
@@ -330,7 +332,8 @@ fn identify(
 
 /// Validates a request and resolves its path. `names` is `None` if a peer has checked the host.
 fn check(
-    (head, path): (&Parts, RequestPath),
+    head: &Parts,
+    path: RequestPath,
     names: Option<&AllowedNames>,
     server_named: impl FnOnce(&str) -> Option<ServerId>,
 ) -> Result<(Option<ServerId>, Option<AggregatePath>), Refusal> {

@@ -204,7 +204,7 @@ impl Inspector {
             messages.before_team =
                 central.as_ref().and_then(|it| unless_blocked(came, &it.delivery));
         }
-        if let Some(blocking) = checker.blocking((inspection, tool), messages).await {
+        if let Some(blocking) = checker.blocking(inspection, tool, messages).await {
             examined.finds.push((blocking.rule, 1));
             (examined.delivery, examined.text_bytes) = (Delivery::Withheld(blocking.message), 0);
         }

@@ -154,7 +154,9 @@ pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
 /// `has_apps` says whether the list was for a client of MCP Apps.
 pub(crate) async fn compare(
     gateway: &Gateway,
-    (server, grant, has_apps): (ServerId, Option<GrantId>, bool),
+    server: ServerId,
+    grant: Option<GrantId>,
+    has_apps: bool,
     definitions: Vec<String>,
     extent: PageExtent,
 ) -> Result<ComparedList, Refusal> {
@@ -169,11 +171,11 @@ pub(crate) async fn compare(
         };
         Vec::clone(&prepared.definitions.get_or_prepare(&key, now, read))
     };
-    let (mut page, has_changed) = record(gateway, (server, grant, has_apps), read, extent).await?;
+    let (mut page, has_changed) = record(gateway, server, grant, has_apps, read, extent).await?;
     gateway.health.set_list_failure(server, None);
     if has_changed {
         // A concurrent list may have stored the same tools in a different spelling.
-        (page, _) = record(gateway, (server, grant, has_apps), move || page, extent).await?;
+        (page, _) = record(gateway, server, grant, has_apps, move || page, extent).await?;
     }
     Ok(gateway.replica.read(|state| {
         let is_changed = |tool: &ListedTool| {
@@ -193,7 +195,9 @@ pub(crate) async fn compare(
 /// Compares a page with the inventory, and commits the difference. Returns whether there was one.
 async fn record(
     gateway: &Gateway,
-    (server, grant, has_apps): (ServerId, Option<GrantId>, bool),
+    server: ServerId,
+    grant: Option<GrantId>,
+    has_apps: bool,
     page: impl FnOnce() -> Vec<ListedTool> + Send + 'static,
     extent: PageExtent,
 ) -> Result<(Vec<ListedTool>, bool), Refusal> {

@@ -316,7 +316,7 @@ async fn answer(
         let page = cors::origin(request.headers(), &names);
         let received = gateway.clock.moment();
         let named = |name: &str| gateway.replica.read(|state| Some(state.server_by_name(name)?.id));
-        (page, Inbound::accept((request, path), source, received, &names, named))
+        (page, Inbound::accept(request, path, source, received, &names, named))
     };
     let mut response = match accepted {
         Ok(inbound) => begin(Arc::clone(gateway), inbound).await,

@@ -93,8 +93,14 @@ pub(crate) async fn read(
         return without_body(gateway, grant, inbound).map(Received::Call);
     }
     collect(&inbound.headers).check_content().map_err(Refusal::HeaderFault)?;
-    let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
-    let body = inbound.take_body(room, gateway.deadlines().body).await?;
+
+    let body = inbound
+        .take_body(
+            gateway.limits.body_bytes,
+            gateway.places.capacity.body_memory(grant.party),
+            gateway.deadlines().body,
+        )
+        .await?;
     if !may_batch(gateway, grant, inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;
         check_asked(gateway, grant, &call).await?;
@@ -235,7 +241,8 @@ pub(crate) async fn rewritten(
     gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
-    (body, session): (impl Into<RewrittenBody>, Option<Session>),
+    body: impl Into<RewrittenBody>,
+    session: Option<Session>,
 ) -> Result<Call, Refusal> {
     let message = match body.into() {
         RewrittenBody::Text(text) => parse(gateway, text.into_bytes(), facts.era),
@@ -302,7 +309,7 @@ fn without_body(
     if inbound.method == Method::DELETE && session.upstream.is_none() && session.hello.is_some() {
         return Err(Refusal::NOT_IN_MODERN.into());
     }
-    let mut call = bodiless(gateway, grant, facts, (&inbound.method, session.upstream))?;
+    let mut call = bodiless(gateway, grant, facts, &inbound.method, session.upstream)?;
     call.hello = session.hello;
     Ok(call)
 }
@@ -312,7 +319,8 @@ pub(crate) fn bodiless(
     gateway: &Gateway,
     grant: &Grant,
     facts: RequestFacts<'_>,
-    (method, session): (&Method, Option<Session>),
+    method: &Method,
+    session: Option<Session>,
 ) -> Result<Call, Refusal> {
     let (content, kind) = match &session {
         None if method == Method::DELETE => return Err(Refusal::SessionUnknown),

@@ -350,10 +350,17 @@ async fn whole(
     read: Option<&Call>,
     asker: &mut RequesterInfo,
 ) -> Result<Request<Full<Bytes>>, Refusal> {
-    let room = (gateway.limits.body_bytes, gateway.places.capacity.body_memory(grant.party));
     let body = match read.and_then(Call::message) {
         Some(message) => Ok(Bytes::copy_from_slice(message.json().text().as_bytes())),
-        None => inbound.take_body(room, gateway.deadlines().body).await,
+        None => {
+            inbound
+                .take_body(
+                    gateway.limits.body_bytes,
+                    gateway.places.capacity.body_memory(grant.party),
+                    gateway.deadlines().body,
+                )
+                .await
+        }
     };
     let body = match body {
         Ok(body) => body,

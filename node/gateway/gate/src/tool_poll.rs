@@ -173,8 +173,7 @@ pub(crate) async fn fetch(
     let Some((definitions, extent)) = listed else {
         return Ok(surveyed);
     };
-    let compared =
-        inventory::compare(gateway, (server, caller, has_apps), definitions, extent).await;
+    let compared = inventory::compare(gateway, server, caller, has_apps, definitions, extent).await;
     let compared = compared.map_err(|why| stopped(why.label()))?;
     let invalid = compared.tools.iter().find_map(|tool| {
         Some((tool.name.escape_debug(), schema_fault(tool.definition.text(), surveyor.era)?))

@@ -126,11 +126,9 @@ impl AdminService {
         probe: &Arc<NodeStatusProbe>,
         broker: &Arc<TokenBroker>,
         reloader: &Arc<Reloader>,
-        (senders, arguments, sessions): (
-            &Arc<Senders>,
-            &Arc<LegacyArgumentStore>,
-            &Arc<ConsoleSessions>,
-        ),
+        senders: &Arc<Senders>,
+        arguments: &Arc<LegacyArgumentStore>,
+        sessions: &Arc<ConsoleSessions>,
         is_dev: bool,
     ) -> Result<Self, DirError> {
         Ok(Self(Arc::new(AdminContext {

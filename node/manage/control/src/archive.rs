@@ -31,14 +31,15 @@ impl ArchiveStores {
     /// For a command without a node. It retries for minutes, and says why to `tell`. `None` if
     /// `archive.url` is not set. Blocks.
     pub fn for_command(config: &Config, tell: fn(&str)) -> Result<Option<Self>, ArchiveError> {
-        Self::open(config, None, (Clock::default(), Some(tell)))
+        Self::open(config, None, Clock::default(), Some(tell))
     }
 
     /// Nothing that is named may be in `data`, a node's data directory.
     fn open(
         config: &Config,
         data: Option<&Path>,
-        (clock, on_long_retry): (Clock, Option<fn(&str)>),
+        clock: Clock,
+        on_long_retry: Option<fn(&str)>,
     ) -> Result<Option<Self>, ArchiveError> {
         let settings = &config.archive;
         let Some(url) = &settings.url else {
@@ -132,7 +133,7 @@ impl ArchiveHandle {
             return Ok(stores.as_ref());
         }
         let Identity { config, dir, clock, .. } = &*self.identity;
-        let stores = ArchiveStores::open(config, Some(dir.root()), (*clock, None))?;
+        let stores = ArchiveStores::open(config, Some(dir.root()), *clock, None)?;
         Ok(self.stores.get_or_init(|| stores).as_ref())
     }
 

@@ -107,7 +107,7 @@ impl ReplayJob {
                     return Ok(report);
                 }
                 let arguments = match payload {
-                    Some(payload) => self.captured(&mut files, (index, &call), payload),
+                    Some(payload) => self.captured(&mut files, index, &call, payload),
                     None => sealed.get(&index).and_then(|it| self.open(&call, it)),
                 };
                 let verdict = replayer.evaluate(&call, arguments);
@@ -129,7 +129,8 @@ impl ReplayJob {
     fn captured(
         &self,
         files: &mut PayloadFiles,
-        (index, call): (u64, &RecordedCall),
+        index: u64,
+        call: &RecordedCall,
         payload: PayloadRef,
     ) -> Option<String> {
         let read = files.read(index, &payload).inspect_err(|fault| {

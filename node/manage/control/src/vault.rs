@@ -196,7 +196,9 @@ impl Vault {
     fn opened(
         &self,
         reference: &Reference,
-        (id, version, sealed): (CredentialId, u64, Vec<u8>),
+        id: CredentialId,
+        version: u64,
+        sealed: Vec<u8>,
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
         let closed = |source| SecretError::Sealed { reference: reference.clone(), source };
         let row = self.replica.read(|state| state.vault().cloned());
@@ -242,7 +244,7 @@ impl Vault {
         Ok(match found {
             Some((id, version, Ok(value))) => Some((id, StoredCredential { value, version })),
             Some((id, version, Err(sealed))) => {
-                Some((id, self.opened(reference, (id, version, sealed))?))
+                Some((id, self.opened(reference, id, version, sealed)?))
             }
             None => None,
         })

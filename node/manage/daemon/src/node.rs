@@ -174,15 +174,15 @@ impl ServingNode {
         let identity = Arc::new(identity(dir, config, quic, start.clock)?);
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
         let own_ports = [data_at, admin_at].iter().chain(&sso_at).map(SocketAddr::port).collect();
-        let kept = (&identity, &vault, sso);
+
         let arguments = LegacyArgumentStore::new(Arc::clone(&identity));
         let keys = (door, session_key, &certificates);
         let threads = CallThreads::start().map_err(NodeError::Threads)?;
         let (gateway, broker, receivers) =
-            gateway(&cluster, kept, &stamps, keys, own_ports, &threads);
+            gateway(&cluster, &identity, &vault, sso, &stamps, keys, own_ports, &threads);
         gateway.health.set_starting(true);
         let reloader = Reloader::new(identity, gateway, certificates, data_at);
-        let node = Node::new((cluster, vault), reloader, asks, signed, (arguments, receivers));
+        let node = Node::new(cluster, vault, reloader, asks, signed, arguments, receivers);
         let node = Arc::new(node);
         let background = TaskTracker::new();
         let (listeners, service) = node.listeners(data, sso_listener, &broker, &start)?;
@@ -195,7 +195,7 @@ impl ServingNode {
             vault::unseal(&node.vault, &node.gateway),
             rollback::check_at_start(&node.audit_log)
         );
-        take_calls(&node.gateway, listeners, (&node.cluster, &start), &background, &threads)?;
+        take_calls(&node.gateway, listeners, &node.cluster, &start, &background, &threads)?;
         node.gateway.health.set_starting(false);
         let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
         node.look_after(&stamps, &background);
@@ -250,11 +250,13 @@ impl ServingNode {
 
 impl Node {
     fn new(
-        (cluster, vault): (Arc<Cluster>, Arc<Vault>),
+        cluster: Arc<Cluster>,
+        vault: Arc<Vault>,
         reloader: Reloader,
         asks: Arc<PeerHandlerRegistry>,
         signed: u64,
-        (arguments, (client, secrets)): (Arc<LegacyArgumentStore>, ReceiverParts),
+        arguments: Arc<LegacyArgumentStore>,
+        (client, secrets): ReceiverParts,
     ) -> Self {
         let gateway = Arc::clone(&reloader.gateway);
         let identity = Arc::clone(&reloader.identity);
@@ -350,7 +352,9 @@ impl Node {
             &self.probe,
             broker,
             &self.reloader,
-            (&self.senders, &self.arguments, &self.sessions),
+            &self.senders,
+            &self.arguments,
+            &self.sessions,
             start.is_dev,
         )?;
         let mut listeners = vec![(data, None)];

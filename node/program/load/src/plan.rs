@@ -255,7 +255,8 @@ fn whose(turn: u64, endpoints: u64) -> u64 {
 }
 
 /// The part of a stage's rates that one of its turns has.
-fn part_of((from, to): (f64, f64), turn: u64, turns: u64) -> (f64, f64) {
+fn part_of(ramp: (f64, f64), turn: u64, turns: u64) -> (f64, f64) {
+    let (from, to) = ramp;
     let rate = |turn: u64| from + (to - from) * turn as f64 / turns as f64;
     (rate(turn), rate(turn + 1))
 }

@@ -327,7 +327,7 @@ impl ScenarioGateway {
         ruled.hash_marks(&self.key(SetHolder::Marks));
         let call = CallId(u128::from(self.entries).to_be_bytes());
         let fields =
-            self.intent_fields((grant.id, call), &policy, (tool, arguments), &inputs, &mut ruled)?;
+            self.intent_fields(grant.id, call, &policy, tool, arguments, &inputs, &mut ruled)?;
         let element = Element {
             call,
             method: "tools/call".into(),
@@ -368,9 +368,11 @@ impl ScenarioGateway {
 
     fn intent_fields(
         &mut self,
-        (grant, call): (GrantId, CallId),
+        grant: GrantId,
+        call: CallId,
         policy: &PolicyStack,
-        (tool, arguments): (&str, Option<Value<'_>>),
+        tool: &str,
+        arguments: Option<Value<'_>>,
         inputs: &CallInputs,
         ruled: &mut CallDecision,
     ) -> Option<Vec<IntentField>> {
@@ -384,7 +386,7 @@ impl ScenarioGateway {
         let used = self.value_use(grant, ruled, arguments, digest);
         let responses =
             ruled.questions().iter().map(|it| given_response(&it.check, inputs)).collect();
-        ruled.take_decisions((&self.state, grant), || Some(digest), responses);
+        ruled.take_decisions(&self.state, grant, || Some(digest), responses);
         let new = ruled.asks(&self.state, &grant).unwrap_or_default();
         let mut controls = ruled.controls().clone();
         controls.labels = policy.inspection(Some(tool)).labels().map(Label::new).collect();

@@ -125,7 +125,8 @@ pub(crate) async fn connect(
 
 /// Connects to a host on behalf of a stdio server. Its address must be public, or in `networks`.
 pub(crate) async fn tunnel(
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     networks: &[IpNet],
     ways: &ConnectRules,
     clock: Clock,

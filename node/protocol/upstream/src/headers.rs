@@ -185,11 +185,13 @@ pub fn of_stream(upstream: &HeaderMap) -> HeaderMap {
 pub async fn add_fixed(
     headers: &mut HeaderMap,
     fixed: &[FixedHeader],
-    (secrets, grant): (&Secrets, &GrantId),
-    (carried, used): (&mut SentCredentials, &mut Vec<SecretValue>),
+    source: (&Secrets, &GrantId),
+    carried: &mut SentCredentials,
+    used: &mut Vec<SecretValue>,
 ) -> Result<(), SecretError> {
+    let (secrets, grant) = source;
     for header in fixed {
-        let value = secrets.fill(header.value(), grant, (carried, used)).await?;
+        let value = secrets.fill(header.value(), grant, carried, used).await?;
         headers.insert(header.name().clone(), value);
     }
     Ok(())

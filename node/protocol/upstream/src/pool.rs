@@ -213,7 +213,7 @@ impl Pool {
         let clock = self.shared.clock;
         let after = TUNNEL_WITHIN;
         let deadline = clock.moment().after(after);
-        let opening = tunnel((host, port), networks, ways, clock, deadline);
+        let opening = tunnel(host, port, networks, ways, clock, deadline);
         let opened = clock.within(deadline, opening).await;
         opened.unwrap_or(Err(ConnectFailure::TimedOut { after }))
     }

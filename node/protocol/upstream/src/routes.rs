@@ -298,9 +298,9 @@ impl Servers {
                 // A client's own `Authorization` never gets here: this is an OAuth token.
                 let token = outgoing.headers.get(AUTHORIZATION).cloned();
                 let mut used = Vec::from_iter(token.map(SecretValue::Line));
-                let target = target.filled(&self.secrets, &holder.grant, (carried, &mut used));
+                let target = target.filled(&self.secrets, &holder.grant, carried, &mut used);
                 let target = target.map_err(NotSent::Secret)?;
-                let added = add_fixed(&mut outgoing.headers, fixed, secrets, (carried, &mut used));
+                let added = add_fixed(&mut outgoing.headers, fixed, secrets, carried, &mut used);
                 added.await.map_err(NotSent::Secret)?;
                 let mask = SecretMask::of(&used);
                 let sent = self.pool.send(&target, outgoing, send_by).await?;

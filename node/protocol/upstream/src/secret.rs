@@ -324,7 +324,8 @@ impl Secrets {
         &self,
         template: &Template,
         grant: &GrantId,
-        (carried, used): (&mut SentCredentials, &mut Vec<SecretValue>),
+        carried: &mut SentCredentials,
+        used: &mut Vec<SecretValue>,
     ) -> Result<HeaderValue, SecretError> {
         let mut parts = Vec::new();
         for part in template.parts() {

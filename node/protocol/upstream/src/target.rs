@@ -142,7 +142,8 @@ impl Target {
         &self,
         secrets: &Secrets,
         grant: &GrantId,
-        (carried, used): (&mut SentCredentials, &mut Vec<SecretValue>),
+        carried: &mut SentCredentials,
+        used: &mut Vec<SecretValue>,
     ) -> Result<Cow<'_, Self>, SecretError> {
         let mut values = Vec::new();
         for reference in self.references() {

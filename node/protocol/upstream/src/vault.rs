@@ -116,7 +116,7 @@ impl DataKey {
 
     /// The same without a limit, for the arguments of a call that waits for approval.
     pub fn seal_large(&self, place: &SealContext, value: &[u8]) -> Result<Vec<u8>, VaultError> {
-        seal((self.number, &self.key), &place.named(), value)
+        seal(self.number, &self.key, &place.named(), value)
     }
 
     /// Decrypts a value that was encrypted for this context.
@@ -144,7 +144,7 @@ impl WrappingKey {
     }
 
     pub fn wrap(&self, vault: &VaultId, key: &DataKey) -> Result<Vec<u8>, VaultError> {
-        seal((key.number, &self.key), &self.named(vault), &*key.key)
+        seal(key.number, &self.key, &self.named(vault), &*key.key)
     }
 
     /// Decrypts a wrapped data key.
@@ -182,7 +182,8 @@ impl SealContext {
 }
 
 fn seal(
-    (number, key): (u32, &[u8; 32]),
+    number: u32,
+    key: &[u8; 32],
     named: &AssociatedData,
     bytes: &[u8],
 ) -> Result<Vec<u8>, VaultError> {

@@ -199,7 +199,7 @@ pub fn classify(tool: &DescribedTool) -> ClassifiedTool {
             found.add(ToolClass::Send, &format!("it uploads the file at `{path}`"));
         }
     }
-    results::label(tool, (&name, &sentences), arguments.url().is_some(), &mut found);
+    results::label(tool, &name, &sentences, arguments.url().is_some(), &mut found);
     found
 }
 

@@ -281,7 +281,7 @@ fn draft(
         let recipient = known.destinations.iter().filter_map(|it| it.recipient.as_ref());
         let recipient = recipient.map(|path| path.trim_end_matches("[*]").to_owned()).collect();
         known.subjects.replace(&ToolRoles::from([(ArgumentRole::Recipient, recipient)]));
-        let mut shown = treat(known.tool, (known.is_restricted && !read_only, is_shell), read_only);
+        let mut shown = treat(known.tool, known.is_restricted && !read_only, is_shell, read_only);
         if let Some(fault) = name_fault(&name) {
             leave_out(&mut shown, &fault);
             all.push(shown);
@@ -392,7 +392,8 @@ fn leave_out(shown: &mut RecommendedTool, reason: &str) {
 
 fn treat(
     tool: ClassifiedTool,
-    (is_restricted, is_shell): (bool, bool),
+    is_restricted: bool,
+    is_shell: bool,
     read_only: bool,
 ) -> RecommendedTool {
     let deciding = [Execute, Money, Destroy, Secret, Send].into_iter();

@@ -143,7 +143,7 @@ impl RegexEngine {
             }
         }
         let mut left = self.steps_max;
-        vm::search(&self.nfa, &mut threads.get(), (self.start(), from), text.as_bytes(), &mut left)
+        vm::search(&self.nfa, &mut threads.get(), self.start(), from, text.as_bytes(), &mut left)
     }
 
     fn start(&self) -> StateID {

@@ -331,8 +331,15 @@ fn the_vm_stays_within_its_estimated_cost() {
         let mut threads = Threads::new(&nfa);
         for (text, _) in case.texts.into_iter().flatten() {
             let mut left = usize::MAX;
-            let start = (nfa.start_unanchored(), 0);
-            let found = vm::search(&nfa, &mut threads, start, text.as_bytes(), &mut left);
+
+            let found = vm::search(
+                &nfa,
+                &mut threads,
+                nfa.start_unanchored(),
+                0,
+                text.as_bytes(),
+                &mut left,
+            );
             assert!(found.is_some());
             let steps = usize::MAX - left;
             assert!(steps <= cost * (text.len() + 1), "{:?} in {text:?}", case.pattern);

@@ -85,7 +85,8 @@ fn continues(way: Transition) -> bool {
 pub(super) fn search(
     nfa: &NFA,
     threads: &mut Threads,
-    (start, from): (StateID, usize),
+    start: StateID,
+    from: usize,
     text: &[u8],
     left: &mut usize,
 ) -> Option<bool> {

@@ -474,12 +474,11 @@ impl RowTables {
         let mut pointer = String::from("/tools");
         push_token(&mut pointer, &name);
         let deny = deny.map(|message| {
-            let place = (format!("{shown}/deny"), format!("{pointer}/deny"));
-            self.rule(place, Some(message))
+            self.rule(format!("{shown}/deny"), format!("{pointer}/deny"), Some(message))
         });
-        let only = only.map(|keys| {
-            let place = (format!("{shown}/only"), format!("{pointer}/only"));
-            OnlyPlan { row: self.rule(place, None), keys }
+        let only = only.map(|keys| OnlyPlan {
+            row: self.rule(format!("{shown}/only"), format!("{pointer}/only"), None),
+            keys,
         });
         let [require, deny_if] = [("require", require), ("deny_if", deny_if)].map(|(step, all)| {
             self.rules(all, &format!("{shown}/{step}"), &format!("{pointer}/{step}"))
@@ -490,12 +489,11 @@ impl RowTables {
             .zip(limits)
             .map(|(index, limit)| {
                 let rule = format!("{shown}/limits/{}", limit.counter);
-                self.limit(limit, (rule, format!("{pointer}/limits/{index}")), &mut deferred)
+                self.limit(limit, rule, format!("{pointer}/limits/{index}"), &mut deferred)
             })
             .collect();
         let schema = schema.map(|mode| {
-            let place = (format!("{shown}/schema"), format!("{pointer}/schema"));
-            (self.rule(place, None), mode)
+            (self.rule(format!("{shown}/schema"), format!("{pointer}/schema"), None), mode)
         });
         for (index, rule) in results.iter_mut().enumerate() {
             rule.name = format!("{shown}/results/{index}");
@@ -520,11 +518,14 @@ impl RowTables {
 
     fn marks(&mut self, marks: Vec<MarkPlan>, shown: &str, pointer: &str) -> Vec<(u32, MarkPlan)> {
         let with_row = |(index, mark): (usize, MarkPlan)| {
-            let place = (
-                format!("{shown}/mark/{}", mark.definition.name),
-                format!("{pointer}/mark/{index}"),
-            );
-            (self.rule(place, None), mark)
+            (
+                self.rule(
+                    format!("{shown}/mark/{}", mark.definition.name),
+                    format!("{pointer}/mark/{index}"),
+                    None,
+                ),
+                mark,
+            )
         };
         marks.into_iter().enumerate().map(with_row).collect()
     }
@@ -536,15 +537,12 @@ impl RowTables {
             let row = self.next_rule();
             if conditions.is_empty() {
                 let name = subject.as_ref().map_or_else(|| "always".into(), |it| it.name());
-                self.rule(
-                    (format!("{shown}/{name}"), format!("{pointer}/{index}")),
-                    on_deny.clone(),
-                );
+                self.rule(format!("{shown}/{name}"), format!("{pointer}/{index}"), on_deny.clone());
             }
             for (place, condition) in conditions.iter().enumerate() {
                 let rule = format!("{shown}/{}-{}", condition.path.text, condition.operator.name());
                 let pointer = format!("{pointer}/{index}/conditions/{place}");
-                self.rule((rule, pointer), on_deny.clone());
+                self.rule(rule, pointer, on_deny.clone());
             }
             let seen = conditions.iter().filter_map(Condition::seen);
             plans.push(RulePlan {
@@ -562,7 +560,7 @@ impl RowTables {
     }
 
     /// Adds a row and returns its index.
-    fn rule(&mut self, (rule, pointer): (String, String), message: Option<Box<str>>) -> u32 {
+    fn rule(&mut self, rule: String, pointer: String, message: Option<Box<str>>) -> u32 {
         let row = self.next_rule();
         self.rules.push(RuleRow { rule, pointer, message: message.map(String::from) });
         row
@@ -575,7 +573,8 @@ impl RowTables {
     fn limit(
         &mut self,
         limit: Limit,
-        (rule, pointer): (String, String),
+        rule: String,
+        pointer: String,
         deferred: &mut Vec<RulePlan>,
     ) -> LimitPlan {
         let Limit { conditions, counter, window, scope, max, decimals, ask, amount, on_deny } =
@@ -583,7 +582,7 @@ impl RowTables {
         let row = u32::try_from(self.limits.len()).expect("a policy's bytes bound its limits");
         if ask.is_some() {
             deferred.push(RulePlan {
-                row: self.rule((rule.clone(), pointer.clone()), on_deny.clone()),
+                row: self.rule(rule.clone(), pointer.clone(), on_deny.clone()),
                 ask,
                 limit: Some(row),
                 ..RulePlan::default()
@@ -591,7 +590,7 @@ impl RowTables {
         }
         let with_row = |(place, condition): (usize, Condition)| {
             let name = format!("{rule}/{}-{}", condition.path.text, condition.operator.name());
-            (self.rule((name, format!("{pointer}/conditions/{place}")), None), condition)
+            (self.rule(name, format!("{pointer}/conditions/{place}"), None), condition)
         };
         let conditions = conditions.into_iter().enumerate().map(with_row).collect();
         let message = on_deny.map(String::from);

@@ -160,10 +160,11 @@ pub(crate) fn or_empty(arguments: Option<Value<'_>>) -> Value<'_> {
 
 /// Validates the arguments against a tool's `schema`, and returns the cause if they fail.
 pub(crate) fn unfit(
-    (rule, mode): (u32, SchemaMode),
+    schema_rule: (u32, SchemaMode),
     schema: Option<&Schema>,
     arguments: Option<Value<'_>>,
 ) -> Option<Cause> {
+    let (rule, mode) = schema_rule;
     let arguments = or_empty(arguments);
     let misfit = match (schema, mode) {
         (None, _) => None,

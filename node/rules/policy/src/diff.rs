@@ -205,9 +205,10 @@ impl Changes {
         &mut self,
         direction: Direction,
         tool: Option<&str>,
-        (old, new): (Option<String>, Option<String>),
+        both: (Option<String>, Option<String>),
         text: String,
     ) {
+        let (old, new) = both;
         self.all.push(Change { direction, tool: tool.map(String::from), old, new, text });
     }
 
@@ -290,9 +291,10 @@ impl Changes {
         name: &str,
         other: Value<'_>,
         names: &NameSet,
-        (direction, what): (Direction, &str),
+        change: (Direction, &str),
         places: (Option<String>, Option<String>),
     ) {
+        let (direction, what) = change;
         if names.path != HIDE.path {
             let text = format!("`{}` {what}", escaped(name));
             return self.add(direction, None, places, text);
@@ -419,9 +421,10 @@ impl Changes {
     fn only(
         &mut self,
         name: &str,
-        (old, new): (Option<Value<'_>>, Option<Value<'_>>),
+        both: (Option<Value<'_>>, Option<Value<'_>>),
         place: (Option<String>, Option<String>),
     ) {
+        let (old, new) = both;
         let set = |list: Value<'_>| -> BTreeSet<String> {
             let names = list.elements().filter_map(Value::as_str);
             names.map(|name| name.to_string()).collect()

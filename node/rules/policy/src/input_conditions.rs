@@ -115,7 +115,8 @@ impl InputTest {
     /// caller to them does not change it.
     pub(crate) fn add_deciding_groups<'g>(
         &self,
-        (arguments, path): (Option<Value<'_>>, &Path),
+        arguments: Option<Value<'_>>,
+        path: &Path,
         groups: &'g [String],
         deciding: &mut BTreeSet<&'g str>,
     ) {

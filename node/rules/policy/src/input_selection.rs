@@ -53,7 +53,7 @@ impl Policy {
         let mut relevant = BTreeSet::new();
         for condition in self.conditions_of(tool) {
             if let Some(test) = condition.input_test() {
-                test.add_deciding_groups((arguments, &condition.path), groups, &mut relevant);
+                test.add_deciding_groups(arguments, &condition.path, groups, &mut relevant);
             }
         }
         relevant.into_iter().map(String::from).collect()

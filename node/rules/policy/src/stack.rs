@@ -150,14 +150,15 @@ impl PolicyStack {
         let own = self.own.decide_with(tool, arguments, pin, inputs);
         match self.surroundings {
             None => (own, StackLayer::OWN),
-            Some(_) => self.add_guardrails(own, (tool, arguments), pin, inputs),
+            Some(_) => self.add_guardrails(own, tool, arguments, pin, inputs),
         }
     }
 
     fn add_guardrails(
         &self,
         own: Verdict,
-        (tool, arguments): (&str, Option<Value<'_>>),
+        tool: &str,
+        arguments: Option<Value<'_>>,
         pin: Pin<'_>,
         inputs: &CallInputs,
     ) -> (Verdict, StackLayer) {
@@ -231,11 +232,12 @@ impl PolicyStack {
     /// See [`Policy::objections`]. The rows are the stack's.
     pub fn objections(
         &self,
-        (verdict, layer): (&Verdict, StackLayer),
+        decision: (&Verdict, StackLayer),
         tool: &str,
         arguments: Option<Value<'_>>,
         inputs: &CallInputs,
     ) -> Vec<(u32, String)> {
+        let (verdict, layer) = decision;
         let of_row = |row| {
             let (layer, own_row) = StackLayer::split(row);
             let policy = Some(self.policy(layer)).filter(|it| it.has_objections())?;

@@ -46,7 +46,8 @@ impl From<Intent> for IntentFrom {
 }
 
 impl From<(Intent, Vec<PlaintextArgument>)> for IntentFrom {
-    fn from((intent, clear): (Intent, Vec<PlaintextArgument>)) -> Self {
+    fn from(parts: (Intent, Vec<PlaintextArgument>)) -> Self {
+        let (intent, clear) = parts;
         Self { intent, clear, from: None, resumes: None }
     }
 }

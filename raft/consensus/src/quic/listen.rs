@@ -135,8 +135,7 @@ async fn answer(
             refuse(shared, send, receive, QuicCloseCode::Busy);
             continue;
         };
-        let streams =
-            stream(Arc::clone(shared), node, (send, receive), permit, Arc::clone(service));
+        let streams = stream(Arc::clone(shared), node, send, receive, permit, Arc::clone(service));
         drop(shared.tasks.spawn(streams));
     }
 }
@@ -152,7 +151,8 @@ fn refuse(shared: &QuicShared, send: SendStream, mut receive: RecvStream, code: 
 async fn stream(
     shared: Arc<QuicShared>,
     node: NodeId,
-    (send, receive): (SendStream, RecvStream),
+    send: SendStream,
+    receive: RecvStream,
     permit: OwnedSemaphorePermit,
     service: Arc<dyn PeerMessageHandler>,
 ) {

@@ -50,7 +50,8 @@ impl Gateway {
     }
 }
 
-fn intent(state: &State, call: CallId, (tool, hash): (&str, ValueHash)) -> Option<Command> {
+fn intent(state: &State, call: CallId, payment: (&str, ValueHash)) -> Option<Command> {
+    let (tool, hash) = payment;
     let rule =
         DeferredRule { rule: 0, indeterminate: false, seen: [].into_iter().collect(), ask: None };
     let controls = AdmissionControls { open: [rule].into(), ..AdmissionControls::default() };

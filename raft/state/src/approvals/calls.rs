@@ -232,7 +232,7 @@ impl State {
         let request = self.request(id);
         let request = request.filter(|request| entry.t < request.until && !request.is_in_use());
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
-        self.may_decide((user, review.owner), &request, approves)
+        self.may_decide(user, review.owner, &request, approves)
             .map_err(CommandResult::NotDecided)?;
         if review.owner == Some(OwnerProof::Client) && !review.remember.is_empty() {
             return Err(CommandResult::NotDecided(ApprovalFailure::NotFresh));
@@ -303,7 +303,8 @@ impl State {
     /// approving, because that can only stop a call.
     fn may_decide(
         &self,
-        (user, proof): (&str, Option<OwnerProof>),
+        user: &str,
+        proof: Option<OwnerProof>,
         request: &ApprovalRequest,
         approves: bool,
     ) -> Result<(), ApprovalFailure> {

@@ -127,7 +127,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         id: String,
-        (change, team): (ProposedChange, Option<TeamOrigin>),
+        change: ProposedChange,
+        team: Option<TeamOrigin>,
         kind: ChangeKind,
         read: Option<&[String]>,
     ) -> CommandStepResult {

@@ -76,7 +76,8 @@ pub(crate) struct SealedKeyTables {
 }
 
 impl SealedKeyTables {
-    pub(crate) fn insert(&mut self, (grant, days): (GrantId, GrantDays)) -> Row {
+    pub(crate) fn insert(&mut self, row: (GrantId, GrantDays)) -> Row {
+        let (grant, days) = row;
         if let Some(oldest) = days.oldest() {
             self.by_oldest_day.insert((oldest, grant));
             self.grants.insert(grant, days);

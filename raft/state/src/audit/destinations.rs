@@ -73,7 +73,7 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             ExportCommand::DestinationPut { actor, name, settings, skips_existing } => {
-                self.destination_put(entry, &actor, (name, settings), skips_existing)
+                self.destination_put(entry, &actor, name, settings, skips_existing)
             }
             ExportCommand::DestinationRemove { actor, name } => {
                 self.destination_remove(entry, &actor, &name)
@@ -90,7 +90,7 @@ impl State {
                 self.prune_expired(entry, GATEWAY_ACTOR, pruned, since)
             }
             ExportCommand::PruneUnexported { actor, pruned, since, reason } => {
-                self.prune_unexported(entry, &actor, (pruned, since), &reason)
+                self.prune_unexported(entry, &actor, pruned, since, &reason)
             }
             ExportCommand::Evict { previous, evicted } => self.evict(entry, previous, evicted),
         };
@@ -102,7 +102,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (name, settings): (String, DestinationSettings),
+        name: String,
+        settings: DestinationSettings,
         skips_existing: bool,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;

@@ -118,7 +118,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (pruned, since): (Pruned, Micros),
+        pruned: Pruned,
+        since: Micros,
         reason: &str,
     ) -> CommandStepResult {
         within("reason", reason.len(), limits::REASON_BYTES)?;

@@ -361,7 +361,7 @@ impl State {
                 EvaluatedElement::Deny(_) => (CallReservations::default(), None),
             };
             let verdict = (RecordedDecision::Allow, request.as_deref());
-            let index = self.intent_record(entry, recorded, element, verdict, (&new, false));
+            let index = self.intent_record(entry, recorded, element, verdict, &new, false);
             if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
                 self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
             }
@@ -418,8 +418,7 @@ impl State {
             }
             let is_over_budget = ruling.request.is_none()
                 && !self.charge_denied_payload(entry, recorded.parts, call);
-            let index =
-                self.intent_record(entry, recorded, element, verdict, (&[], is_over_budget));
+            let index = self.intent_record(entry, recorded, element, verdict, &[], is_over_budget);
             if ruling.is_policy_denial() {
                 self.count_denial(entry, recorded.parts, call);
             }
@@ -453,9 +452,11 @@ impl State {
         entry: &mut Entry,
         RecordedIntent { parts, shadows }: &RecordedIntent<'_>,
         element: &Element,
-        (verdict, request): (RecordedDecision<'_>, Option<&str>),
-        (held, is_over_budget): (&[QuotaReservation], bool),
+        decision: (RecordedDecision<'_>, Option<&str>),
+        held: &[QuotaReservation],
+        is_over_budget: bool,
     ) -> u64 {
+        let (verdict, request) = decision;
         let asked = &parts.asked;
         let intent = &parts.asked.intent;
         let payload = parts.payloads.iter().find(|(of, _)| *of == element.call);
@@ -520,7 +521,8 @@ impl State {
                 guardrails: &guardrails,
                 shadow_of: shadowed.filter(|(layer, _)| *layer > 0).map(|(_, it)| &*it.name),
                 ..self.recorded_context(
-                    (parts, facts.as_ref()),
+                    parts,
+                    facts.as_ref(),
                     element.call,
                     server,
                     task_of.as_deref(),
@@ -532,7 +534,8 @@ impl State {
 
     fn recorded_context<'a>(
         &'a self,
-        (parts, facts): (&'a IntentParts, Option<&'a FactLists<'a>>),
+        parts: &'a IntentParts,
+        facts: Option<&'a FactLists<'a>>,
         call: CallId,
         server: &Server,
         task_of: Option<&'a str>,

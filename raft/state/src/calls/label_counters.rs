@@ -78,10 +78,8 @@ fn newest(sums: &[HourlyLabelCounter<'_>]) -> Option<u64> {
 }
 
 impl ToolTables {
-    pub(crate) fn insert_sums(
-        &mut self,
-        (account, packed): (Account, Box<[u8]>),
-    ) -> Result<ToolRow, CodecError> {
+    pub(crate) fn insert_sums(&mut self, row: (Account, Box<[u8]>)) -> Result<ToolRow, CodecError> {
+        let (account, packed) = row;
         let hour = newest(&unpack(&packed)?).ok_or(CodecError::Malformed)?;
         self.sums_by_hour.insert((hour, account.clone()));
         self.sums.insert(account.clone(), packed);

@@ -81,10 +81,10 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             ConsoleCommand::Propose(id, change, kind) => {
-                self.propose(entry, id, (change, None), kind, None)
+                self.propose(entry, id, change, None, kind, None)
             }
             ConsoleCommand::ProposePlan(id, change, kind, read) => {
-                self.propose(entry, id, (change, None), kind, Some(&read))
+                self.propose(entry, id, change, None, kind, Some(&read))
             }
             ConsoleCommand::Decide { user, request, refusal } => {
                 self.decide_change(entry, &user, &request, ApproverRuling::of(refusal.as_deref()))

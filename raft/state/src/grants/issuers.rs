@@ -173,7 +173,7 @@ impl State {
     ) -> CommandStepResult {
         match command {
             IssuerCommand::Put { actor, name, settings, expected } => {
-                self.issuer_put(entry, (&actor, &name), settings, expected)
+                self.issuer_put(entry, &actor, &name, settings, expected)
             }
             IssuerCommand::Remove { actor, name } => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
@@ -189,7 +189,8 @@ impl State {
     fn issuer_put(
         &mut self,
         entry: &mut Entry,
-        (actor, name): (&str, &str),
+        actor: &str,
+        name: &str,
         settings: IssuerSettings,
         expected: u64,
     ) -> CommandStepResult {

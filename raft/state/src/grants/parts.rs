@@ -190,13 +190,13 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             PartCommand::Add { actor, grant, owner, part, prefix } => {
-                self.part_add(entry, &actor, (grant, owner.as_deref()), (prefix, part))
+                self.part_add(entry, &actor, grant, owner.as_deref(), prefix, part)
             }
             PartCommand::Remove { actor, grant, server } => {
                 self.part_remove(entry, &actor, grant, server)
             }
             PartCommand::SsoServers { owner, rules, grant, parts } => {
-                self.sso_servers(entry, (&owner, rules), grant, parts)
+                self.sso_servers(entry, &owner, rules, grant, parts)
             }
         };
         result
@@ -222,8 +222,10 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (id, owner): (GrantId, Option<&str>),
-        (prefix, new): (String, NewPart),
+        id: GrantId,
+        owner: Option<&str>,
+        prefix: String,
+        new: NewPart,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         if self.version() >= RELEASE_1_2 && self.is_full(Bound::Grants) {
@@ -319,7 +321,8 @@ impl State {
     pub(crate) fn sso_servers(
         &mut self,
         entry: &mut Entry,
-        (owner, rules): (&str, u64),
+        owner: &str,
+        rules: u64,
         new: GrantId,
         allowed: Vec<NewPart>,
     ) -> CommandStepResult {

@@ -122,7 +122,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (from, to): (&str, &str),
+        from: &str,
+        to: &str,
     ) {
         if let Some(mut user) = self.scim_user_for(from).cloned() {
             let keeps_former = UserKey::matches(&user.profile.user_name, from);

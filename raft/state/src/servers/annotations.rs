@@ -109,7 +109,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (server, hash): (ServerId, [u8; 32]),
+        server: ServerId,
+        hash: [u8; 32],
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let waits = |tool| self.waiting_of(tool).any(|one| one.hash == hash);

@@ -225,12 +225,14 @@ impl State {
         }
         self.credentials.insert(credential);
         let first = self.next_index(entry);
-        let who = (&*put.actor, put.owner.as_deref());
+
         self.credential_record(
             entry,
-            (put.credential, revision),
+            put.credential,
+            revision,
             AdminAction::CredentialSet,
-            who,
+            &*put.actor,
+            put.owner.as_deref(),
             &put.name,
         );
         self.recorded_since(entry, first)
@@ -275,8 +277,16 @@ impl State {
             self.set_team(entry, actor, TeamObject::Credential(name.into()), None);
         }
         self.credentials.remove(&id);
-        let of = (id, revision);
-        self.credential_record(entry, of, AdminAction::CredentialRemove, (actor, owner), name);
+
+        self.credential_record(
+            entry,
+            id,
+            revision,
+            AdminAction::CredentialRemove,
+            actor,
+            owner,
+            name,
+        );
         self.recorded_since(entry, first)
     }
 
@@ -428,9 +438,11 @@ impl State {
     fn credential_record(
         &mut self,
         entry: &mut Entry,
-        (id, revision): (CredentialId, u64),
+        id: CredentialId,
+        revision: u64,
         action: AdminAction,
-        (actor, owner): (&str, Option<&str>),
+        actor: &str,
+        owner: Option<&str>,
         name: &str,
     ) {
         entry.touch(Row::Credential(id));

@@ -87,7 +87,7 @@ impl State {
             return in_use;
         }
         self.set_team(entry, actor, TeamObject::Server(id), None);
-        self.set_guardrails(entry, (actor, ""), &GuardrailScope::Server(id), Default::default());
+        self.set_guardrails(entry, actor, "", &GuardrailScope::Server(id), Default::default());
         self.connector_remove(entry, actor, id);
         self.inventory_remove(entry, id);
         self.forget_first_lists(entry, id);
@@ -133,9 +133,10 @@ impl State {
         &mut self,
         entry: &mut Entry,
         id: ServerId,
-        (before, old): (Option<[u8; 32]>, DescribedFields),
+        former: (Option<[u8; 32]>, DescribedFields),
         act: ServerAdminEvent<'_>,
     ) {
+        let (before, old) = former;
         let row = Row::Server(id);
         let after = self.row_digest(&row);
         entry.touch(row);

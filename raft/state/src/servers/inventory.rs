@@ -398,7 +398,7 @@ impl State {
         for (name, definition) in listing.tools {
             // Another user's first list does not accept what waits for a review.
             let takes_new = is_first && (scope.is_none() || self.tool(server, &name).is_none());
-            self.tool_listed(entry, (server, name), definition, caller, takes_new);
+            self.tool_listed(entry, server, name, definition, caller, takes_new);
         }
         self.void_outdated_requests(entry);
         Ok(self.recorded_since(entry, first))
@@ -407,7 +407,8 @@ impl State {
     fn tool_listed(
         &mut self,
         entry: &mut Entry,
-        (server, name): (ServerId, String),
+        server: ServerId,
+        name: String,
         mut listed: Definition,
         caller: Option<&ListCaller>,
         takes_new: bool,

@@ -76,7 +76,7 @@ impl State {
         let tools: Vec<String> = tools.collect();
         self.accept_where(entry, actor, server, tools.clone(), is_pinned);
         for tool in tools {
-            self.withdraw_where(entry, actor, (server, &tool), |hash| !is_pinned(&tool, hash));
+            self.withdraw_where(entry, actor, server, &tool, |hash| !is_pinned(&tool, hash));
         }
         let old = self.inventory(server);
         let first_list_ends = Some(old.first_list_ends.map_or(entry.t, |end| end.min(entry.t)));
@@ -91,7 +91,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (server, name): (ServerId, &str),
+        server: ServerId,
+        name: &str,
         is_withdrawn: impl Fn(&[u8; 32]) -> bool,
     ) {
         let tool = self.tool(server, name).into_iter();

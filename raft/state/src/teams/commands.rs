@@ -80,7 +80,7 @@ impl State {
         if let StateChange::Approval(ApprovalChange::Propose { id, change, kind, read }) = change {
             let needs_central = self.check_team_change(&team, change)? && !is_central;
             let origin = Some(TeamOrigin { team, needs_central });
-            return self.propose(entry, id.into(), (change.clone(), origin), kind, read);
+            return self.propose(entry, id.into(), change.clone(), origin, kind, read);
         }
         let needs_central = self.check_team_commands(&team, core::slice::from_ref(&command))?;
         if (needs_central && !is_central) || self.lacks_approval(change) {

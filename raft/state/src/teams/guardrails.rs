@@ -165,7 +165,7 @@ impl State {
             if !policies.remove(policy) {
                 policies.insert(policy.into());
             }
-            self.set_guardrails(entry, (actor, policy), scope, policies);
+            self.set_guardrails(entry, actor, policy, scope, policies);
         }
         self.void_outdated_requests(entry);
         Ok(if old == *scopes { UNCHANGED } else { DONE })
@@ -175,7 +175,8 @@ impl State {
     pub(crate) fn set_guardrails(
         &mut self,
         entry: &mut Entry,
-        (actor, name): (&str, &str),
+        actor: &str,
+        name: &str,
         scope: &GuardrailScope,
         policies: BTreeSet<String>,
     ) {

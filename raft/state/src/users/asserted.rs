@@ -80,7 +80,7 @@ impl State {
         self.register_user(entry, &owner, user.subject.as_ref());
         entry.touch(Row::OAuth(self.oauth.insert_sso_user(user)));
         if put.code.server == ServerId::ALL {
-            applied(self.sso_servers(entry, (&owner, rules), put.grant, put.parts)?)?;
+            applied(self.sso_servers(entry, &owner, rules, put.grant, put.parts)?)?;
         }
         let fields = Vec::from([
             ("issuer", put.assertion.provider.0.clone()),

@@ -28,7 +28,8 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (from, to): (&str, &str),
+        from: &str,
+        to: &str,
     ) -> CommandStepResult {
         within("user", to.len(), limits::NAME_BYTES)?;
         if !self.knows_user(from) || self.sso_user(from).is_some_and(|sso_user| sso_user.removed) {
@@ -45,7 +46,7 @@ impl State {
         let former = self.user_named(from).map(|user| user.former_names.len());
         within("former names", former.unwrap_or(0), limits::FORMER_NAMES)?;
         self.check_scim_rename(from, to)?;
-        self.follow_scim_rename(entry, actor, (from, to));
+        self.follow_scim_rename(entry, actor, from, to);
         if let Some(id) = self.release_name(entry, from) {
             // If the new name's holder has only revoked grants left, that user gives the name up.
             self.release_name(entry, to);

@@ -165,14 +165,15 @@ impl State {
         let servers = self.role_servers(&staff.user).to_vec();
         let further = self.further_roles(&staff.user).to_vec();
         self.check_replaces(&staff, replaces)?;
-        self.store_role(entry, actor, (ScopedRole { staff, servers }, further), false)
+        self.store_role(entry, actor, ScopedRole { staff, servers }, further, false)
     }
 
     pub(crate) fn role_assign(
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (role, further): (ScopedRole, Vec<FurtherRole>),
+        role: ScopedRole,
+        further: Vec<FurtherRole>,
         replaces: Option<TokenHash>,
     ) -> CommandStepResult {
         self.check_replaces(&role.staff, replaces)?;
@@ -184,7 +185,7 @@ impl State {
         if !approves || !role.servers.is_empty() {
             self.check_approver_removable(&role.staff.user)?;
         }
-        self.store_role(entry, actor, (role, further), false)
+        self.store_role(entry, actor, role, further, false)
     }
 
     /// A token also identifies its user, so no two users may have the same.
@@ -225,14 +226,15 @@ impl State {
             return Err(CommandResult::Stale);
         }
         role.staff.token = current.unwrap_or(role.staff.token);
-        self.store_role(entry, GATEWAY_ACTOR, (role, further), true)
+        self.store_role(entry, GATEWAY_ACTOR, role, further, true)
     }
 
     fn store_role(
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        (ScopedRole { mut staff, servers }, further): (ScopedRole, Vec<FurtherRole>),
+        ScopedRole { mut staff, servers }: ScopedRole,
+        further: Vec<FurtherRole>,
         is_from_sso: bool,
     ) -> CommandStepResult {
         within("person", staff.user.len(), limits::NAME_BYTES)?;
@@ -300,7 +302,7 @@ impl State {
         self.role_remove(entry, actor, from);
         staff.user = to.into();
         // This cannot fail: the role was within all limits under the former name.
-        drop(self.store_role(entry, actor, (ScopedRole { staff, servers }, further), is_from_sso));
+        drop(self.store_role(entry, actor, ScopedRole { staff, servers }, further, is_from_sso));
     }
 
     pub(crate) fn role_remove(

@@ -180,7 +180,7 @@ impl State {
         if let Some((sso_user, code)) = self.sso_user(&former).zip(put.code.as_ref()) {
             self.check_code(sso_user, code)?;
         }
-        self.user_rename(entry, GATEWAY_ACTOR, (&former, name))?;
+        self.user_rename(entry, GATEWAY_ACTOR, &former, name)?;
         Err(CommandResult::Stale)
     }
 

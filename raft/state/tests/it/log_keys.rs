@@ -15,7 +15,7 @@ fn rotation(epoch: u32, from: u8, to: u8) -> Command {
     let (former, new) = (key(from).verifier(), key(to).verifier());
     let text = statement(epoch, &former, &new);
     let [vouched, signed] = [from, to].map(|number| key(number).sign_text(&text));
-    let change = SignedKeyChange::new(epoch, (&former, Some(&vouched)), (&new, &signed));
+    let change = SignedKeyChange::new(epoch, &former, Some(&vouched), &new, &signed);
     Command::LogKeyRotate(Box::new(LogKeyRotation {
         actor: "root".into(),
         signatures: change.unwrap().to_text(),

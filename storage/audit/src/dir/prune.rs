@@ -228,8 +228,10 @@ fn open_own(log: &Path, trust: &Trust, size: u64) -> Result<VerifiedCheckpoint, 
 pub(super) fn compare(
     log: &Path,
     trust: &Trust,
-    (origin, tree): (Option<&str>, Option<&Tree>),
-    (kept, own): (Vec<VerifiedCheckpoint>, Vec<u64>),
+    origin: Option<&str>,
+    tree: Option<&Tree>,
+    kept: Vec<VerifiedCheckpoint>,
+    own: Vec<u64>,
 ) -> Result<Option<TileFault>, VerifyFailure> {
     let mut tiles = Tiles::of(log);
     let mut fault = None;

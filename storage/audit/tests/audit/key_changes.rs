@@ -39,8 +39,9 @@ fn change(epoch: u32, (from, to): (u8, u8), is_planned: bool) -> String {
     let (former, new) = (nth(from).verifier(), nth(to).verifier());
     let text = statement(epoch, &former, &new);
     let vouched = is_planned.then(|| nth(from).sign_text(&text));
-    let signed = (&new, &nth(to).sign_text(&text));
-    let change = SignedKeyChange::new(epoch, (&former, vouched.as_ref()), signed);
+
+    let change =
+        SignedKeyChange::new(epoch, &former, vouched.as_ref(), &new, &nth(to).sign_text(&text));
     change.unwrap().to_text()
 }
 

@@ -77,11 +77,7 @@ pub(super) struct LogFileRecord<'a> {
 }
 
 /// Encodes a record into `out`, replacing its content.
-pub(super) fn write(
-    out: &mut Vec<u8>,
-    (stamp, numbers): (u64, WriteNumbers),
-    body: &LogOperation<'_>,
-) {
+pub(super) fn write(out: &mut Vec<u8>, stamp: u64, numbers: WriteNumbers, body: &LogOperation<'_>) {
     out.clear();
     out.put_u64(stamp);
     out.put_u64(0);

@@ -321,7 +321,8 @@ pub(super) fn candidates(
     Some(numbers)
 }
 
-pub(super) const fn overlaps(range: &Range<u64>, (first, last): (u64, u64)) -> bool {
+pub(super) const fn overlaps(range: &Range<u64>, span: (u64, u64)) -> bool {
+    let (first, last) = span;
     range.start <= last && first < range.end
 }
 

@@ -186,7 +186,7 @@ impl History {
                 ObjectState::Exists(grant) if self.is_suspended(grant.get("owner"), index) => {}
                 ObjectState::Exists(grant) => match grant.is_active_at(t) {
                     Ok(true) => {
-                        table.grants.extend(self.row((id, grant), index, &rules, &mut tools));
+                        table.grants.extend(self.row(id, grant, index, &rules, &mut tools));
                     }
                     Ok(false) => {}
                     Err(()) => undescribed.push(id.as_str()),
@@ -273,7 +273,8 @@ impl History {
     /// Returns `None` for an SSO grant whose user the rules do not admit.
     fn row(
         &self,
-        (id, grant): (&str, &ObjectFields),
+        id: &str,
+        grant: &ObjectFields,
         index: u64,
         rules: &SsoRulesByDigest<'_>,
         tools: &mut BTreeMap<String, Option<CallableTools>>,

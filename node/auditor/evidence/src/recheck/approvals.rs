@@ -210,7 +210,8 @@ impl ApprovalLedger {
     /// Checks the approval of an allowed call.
     pub(super) fn check(
         &self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        index: u64,
+        intent: &CheckedIntent<'_>,
         need: &ApprovalNeed<'_>,
         history: &History,
         found: &mut CallFindings,
@@ -235,8 +236,14 @@ impl ApprovalLedger {
             }
             return fault("does not exist, or was already used".to_owned());
         };
-        let grant = (&*intent.grant, intent.owner.as_deref());
-        let mut approvers = request.approvers(grant, need.ask, history, (index, intent.t));
+
+        let mut approvers = request.approvers(
+            &*intent.grant,
+            intent.owner.as_deref(),
+            need.ask,
+            history,
+            (index, intent.t),
+        );
         let lacks_named =
             need.named.iter().any(|it| !approvers.satisfy(*it, history, need.auditor));
         let arguments = request.arguments.zip(need.arguments);
@@ -288,7 +295,7 @@ impl ApprovalLedger {
     ) -> bool {
         let ask = ask.map_or(WEAKEST_ASK, |ask| ask.and(WEAKEST_ASK));
         self.requests.get(key).is_some_and(|request| {
-            let approvers = request.approvers((&key.0, request.owner.as_deref()), ask, history, at);
+            let approvers = request.approvers(&key.0, request.owner.as_deref(), ask, history, at);
             request.rejected_by.is_none()
                 && request.approvals.last().is_some_and(|last| last.t == at.1)
                 && approvers.count >= usize::from(ask.approver_count)
@@ -334,10 +341,11 @@ impl ValidApprovals<'_> {
     /// Whether enough of them are from the list, or from the owner.
     fn satisfy(
         &mut self,
-        (list, needed): (&ApproverList, u8),
+        quorum: (&ApproverList, u8),
         history: &History,
         auditor: Option<&AuditorPolicy>,
     ) -> bool {
+        let (list, needed) = quorum;
         let supplied = |given: &GivenApproval| auditor?.groups_of(&given.user);
         let counts = |(given, is_owner): &&(&GivenApproval, bool)| {
             *is_owner
@@ -370,7 +378,8 @@ impl TrackedRequest {
     /// and time, and the owner if `ask` accepts their confirmation.
     fn approvers(
         &self,
-        (grant, owner): (&str, Option<&str>),
+        grant: &str,
+        owner: Option<&str>,
         ask: Ask,
         history: &History,
         at: (u64, u64),
@@ -392,7 +401,7 @@ impl TrackedRequest {
             let is_valid = if is_owner {
                 given.confirms(ask, history).ok_or(UncheckedReason::OwnerAuthentication)
             } else {
-                may_approve(history, (user, &self.server), at).ok_or(UncheckedReason::ApproverRoles)
+                may_approve(history, user, &self.server, at).ok_or(UncheckedReason::ApproverRoles)
             };
             if *t < until && is_valid != Ok(false) {
                 doubts.extend(is_valid.err());
@@ -418,11 +427,8 @@ impl GivenApproval {
 }
 
 /// Whether a user could approve calls at this index and time, if the log says so.
-fn may_approve(
-    history: &History,
-    (user, server): (&str, &str),
-    (index, t): (u64, u64),
-) -> Option<bool> {
+fn may_approve(history: &History, user: &str, server: &str, position: (u64, u64)) -> Option<bool> {
+    let (index, t) = position;
     match history.state(ObjectKind::Role, &user_key(user), index).0 {
         ObjectState::Exists(role) => {
             let further = role.get("further_roles").into_iter().flat_map(|all| all.split(", "));

@@ -46,7 +46,8 @@ impl AuditorLedger {
     /// Adds a call's amount, and returns the counter.
     pub(super) fn charge(
         &mut self,
-        (intent, holder): (&CheckedIntent<'_>, &str),
+        intent: &CheckedIntent<'_>,
+        holder: &str,
         limit: &LimitRow,
         amount: Option<u64>,
     ) -> WindowTotal {
@@ -94,7 +95,8 @@ impl AuditorLedger {
     pub(super) fn is_marked(
         &self,
         test: &MarkTest,
-        (own, holder): (&CallEffects, &str),
+        own: &CallEffects,
+        holder: &str,
         t: u64,
     ) -> bool {
         let own = Vec::from_iter(own.marks.iter().flat_map(hashes));

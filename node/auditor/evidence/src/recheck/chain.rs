@@ -24,7 +24,8 @@ pub struct LogToTest<'a> {
 pub(crate) fn test_logs<'a, 'l>(
     title: &'static str,
     logs: Vec<LogToTest<'l>>,
-    (population, tell): (&'a Population, TellEvent<'a>),
+    population: &'a Population,
+    tell: TellEvent<'a>,
     test: impl FnOnce(PaperDraft<'a>, Vec<ChainedLog<'l>>) -> Result<WorkingPaper, RecheckError>,
 ) -> Result<WorkingPaper, RecheckError> {
     let mut paper = WorkingPaper::new(title);

@@ -9,7 +9,8 @@ use crate::history::{History, ObjectKind, ObjectState};
 /// Whether a check's recorded decision let the call or the response pass. `None` if there is no
 /// decision that it can rest on, which is reported.
 pub(super) fn passed(
-    (history, index): (&History, u64),
+    history: &History,
+    index: u64,
     check: &str,
     decision: Option<&str>,
     found: &mut CallFindings,

@@ -159,7 +159,7 @@ impl<'h> CallChecker<'h> {
                 self.describe_source((index, &intent), payload.as_ref());
             }
             if let Some(test) = test {
-                self.test_against(test, (index, &intent), payload.as_ref());
+                self.test_against(test, index, &intent, payload.as_ref());
             }
             return Ok(self.intent(index, &intent, payload));
         } else if RecordKind::Outcome.is_of(record) {
@@ -209,9 +209,9 @@ impl<'h> CallChecker<'h> {
             result_checks: None,
         };
         let mut result_checks = Vec::new();
-        if let Some(policy) = self.policy_of((index, intent), &grant, &mut found) {
+        if let Some(policy) = self.policy_of(index, intent, &grant, &mut found) {
             let arguments = evaluate::arguments(intent, payload);
-            call.holds = self.evaluate((index, intent), &policy, &grant, arguments, &mut found);
+            call.holds = self.evaluate(index, intent, &policy, &grant, arguments, &mut found);
             call.labels = self.count_labels(intent, &policy);
             result_checks.extend(
                 policy.inspection(intent.tool.as_deref()).checks().map(|it| it.check.to_owned()),
@@ -232,7 +232,7 @@ impl<'h> CallChecker<'h> {
             && found.unchecked.is_empty()
             && !intent.is_left_to_prompt()
         {
-            let violation = violation((index, intent), (ViolationKind::Check, String::new()));
+            let violation = violation(index, intent, (ViolationKind::Check, String::new()));
             call.result_checks = Some(Box::new((result_checks, violation)));
         }
         if !call.is_empty() {
@@ -250,14 +250,14 @@ impl<'h> CallChecker<'h> {
         let grant = self.grant(&intent.grant, index);
         let policy = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
         let policy =
-            policy.and_then(|own| stack::recorded(&mut self.evaluator, (index, intent), own));
+            policy.and_then(|own| stack::recorded(&mut self.evaluator, index, intent, own));
         let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_ref());
         if let Some(policy) = policy.filter(|_| !intent.is_allowed()) {
             // A denied call violates nothing.
             let ignored = &mut CallFindings::default();
             let arguments = evaluate::arguments(intent, payload.cloned());
             if let Some(permit) = self.evaluator.permit(call, &policy, arguments, ignored) {
-                let need = self.deferred(call, &policy, &grant, (permit.deferred(), &[]), ignored);
+                let need = self.deferred(call, &policy, &grant, permit.deferred(), &[], ignored);
                 source.asked(&permit, need.map(|need| need.ask));
             }
         }
@@ -300,7 +300,8 @@ impl<'h> CallChecker<'h> {
     /// Checks the call's grant, and returns the policy that its record names, if that is known.
     fn policy_of(
         &mut self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        index: u64,
+        intent: &CheckedIntent<'_>,
         grant: &GrantAtIndex<'_>,
         found: &mut CallFindings,
     ) -> Option<PolicyStack> {
@@ -336,10 +337,10 @@ impl<'h> CallChecker<'h> {
             }
             Some(_) | None => found.cannot_check(UncheckedReason::PolicyText),
         }
-        stack::check(self.history, (index, intent), found);
+        stack::check(self.history, index, intent, found);
         let policy = self.evaluator.policy(&named.digest);
         let policy =
-            policy.and_then(|own| stack::recorded(&mut self.evaluator, (index, intent), own));
+            policy.and_then(|own| stack::recorded(&mut self.evaluator, index, intent, own));
         if policy.is_none() {
             found.cannot_check(UncheckedReason::PolicyText);
         }
@@ -349,7 +350,8 @@ impl<'h> CallChecker<'h> {
     /// Evaluates the rules, then the limits, then the rules that depend on earlier records.
     fn evaluate(
         &mut self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        index: u64,
+        intent: &CheckedIntent<'_>,
         policy: &PolicyStack,
         grant: &GrantAtIndex<'_>,
         arguments: CallArguments,
@@ -382,12 +384,12 @@ impl<'h> CallChecker<'h> {
         };
         let (holds, exceeded) = self.quotas.charge(intent, charges, grant.coverage, found);
         let deferred = permit.as_ref().map_or(&[][..], |permit| permit.deferred());
-        let need = self.deferred((index, intent), policy, grant, (deferred, &exceeded), found);
+        let need = self.deferred((index, intent), policy, grant, deferred, &exceeded, found);
         if let Some(mut need) = need {
             let from = grant.coverage.own_from;
             need.arguments = digest;
             need.may_be_earlier = from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US);
-            self.approvals.check((index, intent), &need, self.history, found);
+            self.approvals.check(index, intent, &need, self.history, found);
         }
         holds
     }
@@ -432,13 +434,13 @@ impl<'h> CallChecker<'h> {
                 && let Some(account) = &self.grant(&outcome.grant, index).account
             {
                 for label in &call.labels {
-                    self.labels.refund(account, label, (call.index, call.t));
+                    self.labels.refund(account, label, call.index, call.t);
                 }
             }
             self.quotas.settle(outcome, call.holds);
         }
         for (label, bytes) in &outcome.seen {
-            self.add_seen(&outcome.grant, label, (index, outcome.t), *bytes);
+            self.add_seen(&outcome.grant, label, index, outcome.t, *bytes);
         }
         violations
     }
@@ -456,7 +458,7 @@ impl<'h> CallChecker<'h> {
             self.approvals.add_proof(change);
         } else if change.action() == AdminAction::LabelsAdd {
             for label in change.name.split(',') {
-                self.add_seen(target, label, (index, change.t), change.revision);
+                self.add_seen(target, label, index, change.t, change.revision);
             }
         } else if change.action() == AdminAction::OwnerReview
             && let Some((label, _reason)) = change.name.split_once(": ")
@@ -487,9 +489,14 @@ impl<'h> CallChecker<'h> {
         match change.action() {
             AdminAction::SetAdd => {
                 let added = AddedValues::of(change);
-                let values = (&added, self.sets.key_of(&added));
-                let is_valid =
-                    self.sources.may_explain(change, values, &self.approvals, self.history);
+
+                let is_valid = self.sources.may_explain(
+                    change,
+                    &added,
+                    self.sets.key_of(&added),
+                    &self.approvals,
+                    self.history,
+                );
                 let status = if is_valid {
                     ValueStatus::Known
                 } else {
@@ -510,7 +517,7 @@ impl<'h> CallChecker<'h> {
         self.labels.rename(&from, &to);
     }
 
-    fn add_seen(&mut self, grant: &str, label: &str, (index, t): (u64, u64), bytes: u64) {
+    fn add_seen(&mut self, grant: &str, label: &str, index: u64, t: u64, bytes: u64) {
         match &self.grant(grant, index).account {
             Some(account) => self.labels.add(account, label, t, bytes),
             None => self.labels_unknown_until = t.saturating_add(LABEL_SPAN_US),
@@ -572,14 +579,16 @@ impl<'h> CallChecker<'h> {
     ) -> Vec<Violation> {
         let is_explained = found.unchecked.iter().all(|it| self.losses.explains(*it, intent));
         self.totals.add(intent, &found, is_explained);
-        found.violations.into_iter().map(|found| violation((index, intent), found)).collect()
+        found.violations.into_iter().map(|found| violation(index, intent, found)).collect()
     }
 }
 
 fn violation(
-    (index, intent): (u64, &CheckedIntent<'_>),
-    (kind, reason): (ViolationKind, String),
+    index: u64,
+    intent: &CheckedIntent<'_>,
+    finding: (ViolationKind, String),
 ) -> Violation {
+    let (kind, reason) = finding;
     Violation {
         call: (*intent.call).to_owned(),
         index,

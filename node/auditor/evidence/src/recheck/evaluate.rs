@@ -128,11 +128,12 @@ impl<'h> CallEvaluator<'h> {
     /// The policy's permit, unless it denies the call or cannot be evaluated.
     pub(super) fn permit(
         &mut self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        call: (u64, &CheckedIntent<'_>),
         policy: &PolicyStack,
         arguments: CallArguments,
         found: &mut CallFindings,
     ) -> Option<Permit> {
+        let (index, intent) = call;
         let Some(tool) = intent.tool.as_deref() else {
             return self.permit_for_method(intent, policy, found);
         };
@@ -147,8 +148,8 @@ impl<'h> CallEvaluator<'h> {
             found.cannot_check(UncheckedReason::Definition);
             return None;
         }
-        self.check_pinning((index, intent), policy, is_missing, found);
-        let mut inputs = inputs::recorded(intent, (policy, tool), found)?;
+        self.check_pinning(index, intent, policy, is_missing, found);
+        let mut inputs = inputs::recorded(intent, policy, tool, found)?;
         let json = self.parse(intent, policy, arguments, found)?;
         let schema = definition.as_ref().and_then(|known| known.as_ref()?.schema.as_ref());
         let strictness = |verdict: &Verdict| match verdict {
@@ -172,7 +173,7 @@ impl<'h> CallEvaluator<'h> {
         match verdict {
             Verdict::Allow(permit) => Some(permit),
             Verdict::Deny(cause) => {
-                report_denial((policy, layer), tool, cause, found);
+                report_denial(policy, layer, tool, cause, found);
                 None
             }
         }
@@ -253,7 +254,8 @@ impl<'h> CallEvaluator<'h> {
     /// So only a tool without any accepted definition is provably not callable.
     fn check_pinning(
         &self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        index: u64,
+        intent: &CheckedIntent<'_>,
         policy: &PolicyStack,
         is_text_missing: bool,
         found: &mut CallFindings,
@@ -294,7 +296,8 @@ impl<'h> CallEvaluator<'h> {
 }
 
 pub(super) fn report_denial(
-    (policy, layer): (&PolicyStack, StackLayer),
+    policy: &PolicyStack,
+    layer: StackLayer,
     tool: &str,
     cause: Cause,
     found: &mut CallFindings,

@@ -14,7 +14,8 @@ use crate::calls::ExportedClaims;
 /// owner, and the time has its recorded offset, so today's zone rules play no part.
 pub(super) fn recorded(
     intent: &CheckedIntent<'_>,
-    (policy, tool): (&PolicyStack, &str),
+    policy: &PolicyStack,
+    tool: &str,
     found: &mut CallFindings,
 ) -> Option<CallInputs> {
     if !policy.reads_inputs() {

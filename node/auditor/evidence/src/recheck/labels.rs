@@ -46,7 +46,7 @@ impl LabelLedger {
     }
 
     /// Takes back the one byte that a call counted at its admission, unless a reset has done so.
-    pub(super) fn refund(&mut self, account: &str, label: &str, (index, t): (u64, u64)) {
+    pub(super) fn refund(&mut self, account: &str, label: &str, index: u64, t: u64) {
         let counter = self.counter(account, label).filter(|counter| counter.reset_at < index);
         let mut hours = counter.into_iter().flat_map(|counter| &mut counter.hours);
         if let Some((_, bytes)) = hours.find(|(hour, bytes)| *hour == t / HOUR_US && *bytes > 0) {

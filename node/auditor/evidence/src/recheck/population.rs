@@ -48,7 +48,7 @@ impl Population {
     }
 
     /// An end that the auditor has left open is that of the logs.
-    fn describe(&self, (first, last): (u64, u64)) -> String {
+    fn describe(&self, first: u64, last: u64) -> String {
         let listed = |names: &[String]| match names {
             [] => "all".to_owned(),
             names => names.join(", "),
@@ -129,7 +129,7 @@ impl<'a> PaperDraft<'a> {
         let shown =
             spans.iter().map(|(from, to)| format!("{} to {}", rfc_3339(*from), rfc_3339(*to)));
         let head = [
-            ("population", population.describe((first_time, last_time))),
+            ("population", population.describe(first_time, last_time)),
             ("signed records", Vec::from_iter(shown).join("; ")),
         ];
         paper.basis.splice(0..0, head);

@@ -148,7 +148,7 @@ impl QuotaLedger {
             holds.push(hold);
             let may_exceed = limit.asks && intent.request.is_some();
             exceeded.extend((may_exceed && total > limit.max).then_some(charge.limit));
-            check((limit, namespace), may_exceed, (due, reserved, total), found);
+            check(limit, namespace, may_exceed, due, reserved, total, found);
             if let Some(reason) = coverage.gap(names.0, intent, window_start) {
                 found.cannot_check(reason);
             }
@@ -230,11 +230,8 @@ impl QuotaLedger {
         }
     }
 
-    fn id(
-        &mut self,
-        intent: &CheckedIntent<'_>,
-        (scope, window, counter): (&str, &str, &str),
-    ) -> usize {
+    fn id(&mut self, intent: &CheckedIntent<'_>, names: (&str, &str, &str)) -> usize {
+        let (scope, window, counter) = names;
         let owner = intent.owner.as_deref().filter(|_| scope == "owner").map(user_key);
         let (tag, account) = match (scope, &owner, &intent.policy) {
             ("owner", Some(owner), _) => ("user", owner.as_str()),
@@ -292,9 +289,12 @@ impl QuotaCoverage {
 }
 
 fn check(
-    (limit, namespace): (&LimitRow, Namespace<'_>),
+    limit: &LimitRow,
+    namespace: Namespace<'_>,
     may_exceed: bool,
-    (due, reserved, total): (u64, Option<u64>, u64),
+    due: u64,
+    reserved: Option<u64>,
+    total: u64,
     found: &mut CallFindings,
 ) {
     let rule = || namespace.rule(&limit.rule);

@@ -166,8 +166,9 @@ impl SetLedger {
         holder: Option<&str>,
         set: &SetDefinition,
         value: &str,
-        (index, t): (u64, u64),
+        position: (u64, u64),
     ) -> ValueStatus {
+        let (index, t) = position;
         let Some(holder) = set.is_shared.then_some(SHARED).or(holder) else {
             return ValueStatus::Uncertain(UncheckedReason::Grant);
         };

@@ -112,7 +112,8 @@ impl SourceCalls {
     pub(super) fn may_explain(
         &self,
         change: &RecordedChange,
-        (added, key): (&AddedValues<'_>, Option<&[u8; 32]>),
+        added: &AddedValues<'_>,
+        key: Option<&[u8; 32]>,
         approvals: &ApprovalLedger,
         history: &History,
     ) -> bool {

@@ -14,7 +14,8 @@ use crate::history::{History, ObjectKind};
 /// The grant's policy with the guardrails of the record. `None` if a text is missing.
 pub(super) fn recorded(
     evaluator: &mut CallEvaluator<'_>,
-    (index, intent): (u64, &CheckedIntent<'_>),
+    index: u64,
+    intent: &CheckedIntent<'_>,
     own: Arc<Policy>,
 ) -> Option<PolicyStack> {
     let former = evaluator.history.former_marks(&intent.policy.as_ref()?.name, index, intent.t);
@@ -28,7 +29,8 @@ pub(super) fn recorded(
 /// Checks that the record names the active text of each attached guardrail, and its policy's team.
 pub(super) fn check(
     history: &History,
-    (index, intent): (u64, &CheckedIntent<'_>),
+    index: u64,
+    intent: &CheckedIntent<'_>,
     found: &mut CallFindings,
 ) {
     for name in history.guardrails_on(&intent.server, index) {

@@ -109,7 +109,8 @@ pub(super) struct CallEntry {
 impl RanCall {
     pub(super) fn new(
         options: &ReconcileOptions,
-        (shown, t): (FindingCall, u64),
+        shown: FindingCall,
+        t: u64,
         arguments: Result<Value<'_>, &'static str>,
     ) -> Self {
         let values = options.fields().map(|field| match field.source {

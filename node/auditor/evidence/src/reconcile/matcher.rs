@@ -100,7 +100,7 @@ impl<'a> RowMatcher<'a> {
             .and_then(|text| json::parse(text, &ANY_SIZE).map_err(|_| UncheckedReason::Unreadable));
         let arguments = arguments.as_ref().map(Json::root).map_err(|why| why.explanation());
         let call =
-            RanCall::new(self.rows.options, (finding_call(index, intent), intent.t), arguments);
+            RanCall::new(self.rows.options, finding_call(index, intent), intent.t, arguments);
         self.pending.insert((*intent.call).to_owned(), call);
         Ok(())
     }
@@ -212,7 +212,7 @@ impl<'a> RowMatcher<'a> {
                 if let Some(at) = equal.filter(|_| state == Some(RowState::Free)) {
                     self.rows.set_state(at, RowState::Paired(call.entry.call.record, Tested));
                 }
-                self.without_row(&call, (SECOND_CALL, equal), &detail);
+                self.without_row(&call, SECOND_CALL, equal, &detail);
             }
             (Some(at), None) => self.pair(&call, at),
             (None, None) if self.rows.with_key(&key).next().is_some() => {
@@ -223,7 +223,7 @@ impl<'a> RowMatcher<'a> {
                     Some(line) => format!("the filter excludes its row on line {line}"),
                     None => "the file has no row with its key".to_owned(),
                 };
-                self.without_row(&call, (NO_ROW, None), &detail);
+                self.without_row(&call, NO_ROW, None, &detail);
             }
         }
     }
@@ -232,7 +232,8 @@ impl<'a> RowMatcher<'a> {
     fn without_row(
         &mut self,
         UnpairedEntry { entry, doubt }: &UnpairedEntry,
-        (kind, row): (FindingKind, Option<u32>),
+        kind: FindingKind,
+        row: Option<u32>,
         detail: &str,
     ) {
         match (doubt, entry.end) {
@@ -319,7 +320,7 @@ impl<'a> RowMatcher<'a> {
                     Some(at) => self.pair(&call, at),
                     None => {
                         let detail = "each row with its key belongs to another call";
-                        self.without_row(&call, (NO_ROW, None), detail);
+                        self.without_row(&call, NO_ROW, None, detail);
                     }
                 }
             }

@@ -103,7 +103,8 @@ impl ReconcileOptions {
     /// A text that equal values share, or why the value cannot be compared. An absent one is empty.
     pub(super) fn normal_form(
         &self,
-        (pair, is_key): (&ColumnPair, bool),
+        pair: &ColumnPair,
+        is_key: bool,
         found: FoundValue<'_>,
     ) -> Result<String, &'static str> {
         let text = found.reading(pair).extract(found.text).ok_or(SEVERAL_MATCHES)?;
@@ -142,7 +143,7 @@ impl ReconcileOptions {
             .pairs()
             .zip(values)
             .enumerate()
-            .map(|(at, (pair, found))| self.normal_form((pair, at < self.keys.len()), found?));
+            .map(|(at, (pair, found))| self.normal_form(pair, at < self.keys.len(), found?));
         let mut known = Vec::new();
         let mut fault = None;
         for form in forms {

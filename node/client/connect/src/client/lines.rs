@@ -36,9 +36,10 @@ impl AdminClient {
     fn pieces<E: From<ClientError>>(
         &self,
         url: &Url,
-        (method, body): (Method, Bytes),
+        request: (Method, Bytes),
         mut piece: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
+        let (method, body) = request;
         self.runtime.block_on(async {
             let head = self.answer(method, url, None, body);
             let mut response = within(ANSWER_WITHIN, url, head).await?;

@@ -98,7 +98,7 @@ pub(super) fn run(
     let mut rows = Vec::new();
     let mut exit = Exit::Done;
     for (kind, path) in found.files {
-        match one(asked, (kind, &path), &gateways, gateway.as_mut(), &mut rows) {
+        match one(asked, kind, &path, &gateways, gateway.as_mut(), &mut rows) {
             Ok(true) if exit == Exit::Done => exit = Exit::Negative,
             Ok(_) => {}
             Err(failure) => {
@@ -177,7 +177,8 @@ fn restore(found: &[(Kind, PathBuf)], undo: bool) -> Result<Exit, DesktopFailure
 /// in it.
 fn one(
     asked: &ImportArgs,
-    (kind, path): (Kind, &Path),
+    kind: Kind,
+    path: &Path,
     gateways: &[String],
     gateway: Option<&mut ImportTarget>,
     rows: &mut Vec<ImportRow>,

@@ -54,7 +54,8 @@ impl<'a> FlatEvent<'a> {
     /// `log` is a JSON string. An outcome comes with its intent, if that is known.
     pub(super) fn of(
         log: &'a str,
-        (index, record): (u64, &'a str),
+        index: u64,
+        record: &'a str,
         intent: Option<(u64, &'a [u8])>,
     ) -> Option<Self> {
         let mut event = Self { name: "", time: Micros(0), index, fields: Vec::with_capacity(32) };

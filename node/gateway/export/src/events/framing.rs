@@ -38,7 +38,9 @@ impl EventFraming {
 /// Appends an event, which has this time and name, to a batch. No event has a line feed.
 pub(super) fn write(
     encoding: &EventEncoding,
-    (time, name, is_warning): (Micros, &str, bool),
+    time: Micros,
+    name: &str,
+    is_warning: bool,
     event: &[u8],
     body: &mut Vec<u8>,
 ) {

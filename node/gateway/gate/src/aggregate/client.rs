@@ -197,8 +197,9 @@ impl AggregateClient {
     /// session.
     pub(super) async fn unopened(&self, part: GrantPart, text: &str) -> Result<Rewritten, Refusal> {
         let facts = self.facts(&self.headers, self.era());
-        let message = (text.to_owned(), None);
-        let mut call = read::rewritten(&self.gateway, &part.grant, facts, message).await?;
+
+        let mut call =
+            read::rewritten(&self.gateway, &part.grant, facts, text.to_owned(), None).await?;
         call.unsendable = Some(Box::new(Refusal::Stale));
         call.hello.clone_from(&self.hello);
         Ok(Rewritten::Call(Box::new(part.grant), Box::new(call)))

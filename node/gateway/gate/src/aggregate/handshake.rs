@@ -58,7 +58,7 @@ pub(super) async fn initialize(
     let own = Session::new(own_id, version.to_owned(), Some(gateway.sessions.node));
     let hello = ClientHello::of(message);
     let id =
-        gateway.sessions.key.seal((&own, gateway.sealable(Some(&hello))), whole.id, whole.server);
+        gateway.sessions.key.seal(&own, gateway.sealable(Some(&hello)), whole.id, whole.server);
     gateway.sessions.hold(whole.id, &own);
     let id = id.and_then(|id| HeaderValue::try_from(id).ok()).ok_or(Refusal::Busy)?;
     gateway.sessions.merged.insert(ClientSession::new(
@@ -120,7 +120,7 @@ pub(super) async fn set_level(
     client.check_active()?;
     let params = stored_params(message)?;
     client.session.iter().for_each(|it| it.state.lock().log_level = Some(params.to_owned()));
-    servers::tell_all(client, ("logging/setLevel", Some(params)), |it| it.has_logging).await;
+    servers::tell_all(client, "logging/setLevel", Some(params), |it| it.has_logging).await;
     Ok(client.result("", None))
 }
 

@@ -49,8 +49,11 @@ pub(super) fn qualify<'t>(edits: &mut JsonEdits<'t>, prefix: &str, json: &'t str
 /// Edits the URIs of one result. `reads_qualified` is true if it is the response to a read by a
 /// qualified URI, which the client expects to find in it.
 pub(super) fn tie_to_server<'t>(
-    (gateway, whole, prefix): (&Gateway, &Grant, &str),
-    (result, reads_qualified): (&'t str, bool),
+    gateway: &Gateway,
+    whole: &Grant,
+    prefix: &str,
+    result: &'t str,
+    reads_qualified: bool,
     edits: &mut JsonEdits<'t>,
 ) {
     let found = in_result(result);

@@ -38,13 +38,13 @@ pub(super) async fn route(
             open.iter().find(|server| has_call(client, server, message))
         }
         Some(ROOTS_CHANGED) => {
-            servers::tell_all(client, (ROOTS_CHANGED, None), |_| true).await;
+            servers::tell_all(client, ROOTS_CHANGED, None, |_| true).await;
             None
         }
         Some(_) => None,
     };
     match server.and_then(|server| client.current(server)) {
-        Some(part) => servers::send_on(client, part, (edits.finish(), None), answer).await,
+        Some(part) => servers::send_on(client, part, edits.finish(), None, answer).await,
         None => Ok(Rewritten::accepted()),
     }
 }

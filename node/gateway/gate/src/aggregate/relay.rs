@@ -188,8 +188,11 @@ impl PartRelay {
             && let Some(result) = edit::field(text, &[key])
         {
             links::tie_to_server(
-                (&self.gateway, &self.whole, &self.prefix),
-                (result, self.reads_qualified),
+                &self.gateway,
+                &self.whole,
+                &self.prefix,
+                result,
+                self.reads_qualified,
                 edits,
             );
         }

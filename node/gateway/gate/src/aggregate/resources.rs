@@ -32,7 +32,8 @@ fn renamed<'t>(
     part: GrantPart,
     text: &'t str,
     path: &[&'static str],
-    (shown, own): (&str, String),
+    shown: &str,
+    own: String,
 ) -> RoutedRequest<'t> {
     let mut edits = JsonEdits::of(text);
     if shown != own {
@@ -53,14 +54,14 @@ pub(super) async fn prompt<'t>(
     let (prefix, rest) = split_name(&shown).ok_or_else(unknown)?;
     let part = client.part(prefix)?.ok_or_else(unknown)?;
     if hash_in(rest).is_none() {
-        return Ok(renamed(part, text, path, (&shown, rest.to_owned())));
+        return Ok(renamed(part, text, path, &shown, rest.to_owned()));
     }
     for age in [ListAge::Cached, ListAge::Current] {
         let names =
             lists::names(client, MergedList::PROMPTS, std::slice::from_ref(&part), age).await;
         let listed = names.iter().flat_map(|all| all.iter());
         if let Some(own) = only(listed.filter(|name| shown_name(prefix, name) == shown)) {
-            return Ok(renamed(part, text, path, (&shown, own.clone())));
+            return Ok(renamed(part, text, path, &shown, own.clone()));
         }
     }
     Err(unknown())
@@ -91,7 +92,7 @@ pub(super) async fn resource<'t>(
             Some(_) | None => {}
         }
     }
-    Ok(renamed(part, text, path, (&shown, own)))
+    Ok(renamed(part, text, path, &shown, own))
 }
 
 /// Finds the server of a URI, and returns it with that server's own form of the URI. A qualified

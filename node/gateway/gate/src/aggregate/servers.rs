@@ -82,7 +82,8 @@ fn set_version(headers: &mut Cow<'_, HeaderMap>, version: Option<&HeaderValue>) 
 pub(super) async fn send_on(
     client: &AggregateClient,
     part: GrantPart,
-    (body, name): (String, Option<&str>),
+    body: String,
+    name: Option<&str>,
     answer: &mut ResponseSender,
 ) -> Result<Rewritten, Refusal> {
     let (call, relay) = prepare(client, &part, body.into(), named(client, name)).await?;
@@ -144,7 +145,7 @@ pub(super) async fn prepare(
         relay.sessions = Some((session, server));
     }
     let facts = client.facts(&headers, era);
-    let mut call = read::rewritten(&client.gateway, &part.grant, facts, (body, upstream)).await?;
+    let mut call = read::rewritten(&client.gateway, &part.grant, facts, body, upstream).await?;
     (call.takes_requests, call.unsendable) = (relay.bridged.is_none(), unsendable.map(Box::new));
     call.hello.clone_from(&client.hello);
     call.merged = merged;
@@ -246,15 +247,22 @@ pub(super) async fn ask(
 async fn pass(
     client: &AggregateClient,
     grant: &Grant,
-    (method, body): (&'static str, String),
+    request: (&'static str, String),
     opened: Option<&OpenedSession>,
 ) -> Result<Reply, Refusal> {
+    let (method, body) = request;
     let gateway = &client.gateway;
     let mut headers = Cow::Owned(own_headers(client, method));
     set_version(&mut headers, opened.and_then(|it| it.version.as_ref()));
-    let message = (body, opened.and_then(|it| it.session.clone()));
-    let mut call =
-        read::rewritten(gateway, grant, client.facts(&headers, Era::Legacy), message).await?;
+
+    let mut call = read::rewritten(
+        gateway,
+        grant,
+        client.facts(&headers, Era::Legacy),
+        body,
+        opened.and_then(|it| it.session.clone()),
+    )
+    .await?;
     call.keeps_status = method == "ping";
     gateway.health.check_quorum()?;
     let grant = grants::refresh(&gateway.replica, grant)?;
@@ -265,7 +273,8 @@ async fn pass(
 /// Sends an unrecorded message to every open server of the client's session that `wants` selects.
 pub(super) async fn tell_all(
     client: &AggregateClient,
-    (method, params): (&'static str, Option<&str>),
+    method: &'static str,
+    params: Option<&str>,
     wants: fn(&OpenedSession) -> bool,
 ) {
     let servers = client.session.iter().flat_map(|it| it.open_servers());
@@ -430,7 +439,7 @@ pub(super) fn get(
     let facts = client.facts(all, Era::Legacy);
     let session = opened.session.clone();
     let mut call =
-        read::bodiless(&client.gateway, &server.part.grant, facts, (&Method::GET, session))?;
+        read::bodiless(&client.gateway, &server.part.grant, facts, &Method::GET, session)?;
     call.hello.clone_from(&client.hello);
     Ok(call)
 }
@@ -468,7 +477,7 @@ pub(super) async fn listen(
         session.state.lock().wake_listener();
     };
     match call.ok().zip(client.current(server)) {
-        Some((call, part)) => drop(join(client, &part.grant, (call, relay), merged, ended).await),
+        Some((call, part)) => drop(join(client, &part.grant, call, relay, merged, ended).await),
         None => ended(false),
     }
 }
@@ -478,7 +487,8 @@ pub(super) async fn listen(
 pub(super) async fn join(
     client: &AggregateClient,
     grant: &Grant,
-    (call, mut relay): (Call, PartRelay),
+    call: Call,
+    mut relay: PartRelay,
     merged: MergedStream,
     ended: impl FnOnce(bool) + Send + 'static,
 ) -> bool {
@@ -542,7 +552,7 @@ pub(super) async fn end_all(gateway: &Arc<Gateway>) {
             from: None,
             received: gateway.clock.moment(),
         };
-        let call = read::bodiless(gateway, &grant, facts, (&Method::DELETE, session)).ok()?;
+        let call = read::bodiless(gateway, &grant, facts, &Method::DELETE, session).ok()?;
         let (mut answer, _pending) = ResponseSender::pair();
         let ended = Box::pin(forward::pass(gateway, &grant, call, &mut answer));
         tokio::time::timeout(gateway.deadlines().admit, ended).await.ok()

@@ -194,7 +194,7 @@ impl PartSubscription {
             }
         };
         let has_opened =
-            servers::join(client, &self.part.grant, (call, relay), stream.clone(), ended).await;
+            servers::join(client, &self.part.grant, call, relay, stream.clone(), ended).await;
         has_opened.then(|| self.items.into_iter().map(|(key, shown, _)| (key, shown)).collect())
     }
 }

@@ -154,7 +154,7 @@ pub(super) async fn call(
     let body = match &wrapped {
         Some(wrapped) => {
             if client.era() == Era::Modern {
-                Box::pin(mirror_arguments(client, &part, (&tool, wrapped), headers.to_mut())).await;
+                Box::pin(mirror_arguments(client, &part, &tool, wrapped, headers.to_mut())).await;
             }
             wrapped.unwrapped(message, &tool).map(|text| with_own_uris(text, &part.prefix).into())
         }
@@ -204,7 +204,8 @@ async fn unhashed(client: &AggregateClient, part: &GrantPart, hash: &str) -> Opt
 async fn mirror_arguments(
     client: &AggregateClient,
     part: &GrantPart,
-    (tool, call): (&str, &WrappedCall<'_>),
+    tool: &str,
+    call: &WrappedCall<'_>,
     headers: &mut HeaderMap,
 ) -> Option<()> {
     let list = cached(client, part, ANY_AGE).await?;

@@ -57,7 +57,8 @@ impl ResultChecker {
     /// Asks all checks at once. Returns the first rule whose check does not let the message pass.
     pub(crate) async fn blocking(
         &self,
-        (inspection, tool): (Inspection<'_>, Option<&str>),
+        inspection: Inspection<'_>,
+        tool: Option<&str>,
         messages: CheckedMessages<'_>,
     ) -> Option<BlockingCheck> {
         let rules = Vec::from_iter(inspection.checks());

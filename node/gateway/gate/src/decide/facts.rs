@@ -63,7 +63,7 @@ impl Policies {
         let responses = join_all(Vec::from_iter(of_calls)).await;
         for ((call, ruled), responses) in calls.iter().zip(&mut decided.rulings).zip(responses) {
             let digest = || self.approvals.digest(grant, call);
-            replica.read(|state| ruled.take_decisions((state, grant.id), digest, responses));
+            replica.read(|state| ruled.take_decisions(state, grant.id, digest, responses));
         }
     }
 }

@@ -178,7 +178,7 @@ impl Policies {
         {
             let policy = decided.policy.as_ref();
             *hook.question.lock() = self.replica.read(|state| {
-                super::prompt::question((state, &self.approvals), (grant, policy?), call, ruled)
+                super::prompt::question(state, &self.approvals, grant, policy?, call, ruled)
             });
         }
         self.approvals.prepare(grant, calls, &mut decided.rulings)
@@ -190,7 +190,8 @@ impl Policies {
     }
 
     pub(crate) fn new(
-        (keys, checks): (ValueKeys, Arc<CheckClient>),
+        keys: ValueKeys,
+        checks: Arc<CheckClient>,
         health: Arc<Health>,
         approvals: Approvals,
         broker: Arc<dyn Broker>,
@@ -237,7 +238,7 @@ impl Policies {
         let caller = InputSources { replica: &self.replica, broker: &self.broker, grant, edition };
         let shadowed = |call: &Call, pin: Pin<'_>| {
             let is_known = |test: &_| self.keys.knows_all(&grant.id, test);
-            Some(shadow::evaluate((shadow.as_ref()?, policy?), caller, call, pin, &is_known))
+            Some(shadow::evaluate(shadow.as_ref()?, policy?, caller, call, pin, &is_known))
         };
         let mut decided = BatchDecision::new(active_policy.clone(), calls.len());
         for (at, call) in calls.iter().enumerate() {
@@ -258,8 +259,14 @@ impl Policies {
                 Some(tool) => {
                     let both = [rules, shadow.as_ref().map(|(stack, _)| stack)];
                     let needs_schema = both.iter().flatten().any(|it| it.needs_schema(&tool.name));
-                    let ids = (grant.server, grant.id);
-                    let pinned = self.tools.pinned(&self.replica, ids, &tool.name, needs_schema);
+
+                    let pinned = self.tools.pinned(
+                        &self.replica,
+                        grant.server,
+                        grant.id,
+                        &tool.name,
+                        needs_schema,
+                    );
                     let pinned = pinned.await?;
                     let [active, of_shadow] = both
                         .map(|it| it.map(|it| estimate(it, tool, calls.len())).unwrap_or_default());

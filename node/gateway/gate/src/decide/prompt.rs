@@ -12,8 +12,10 @@ use crate::grants::Grant;
 
 /// The question for the user, if the prompt may answer every rule that stops this call.
 pub(super) fn question(
-    (state, approvals): (&State, &Approvals),
-    (grant, policy): (&Grant, &PolicyStack),
+    state: &State,
+    approvals: &Approvals,
+    grant: &Grant,
+    policy: &PolicyStack,
     call: &Call,
     ruled: &mut CallDecision,
 ) -> Option<String> {

@@ -96,7 +96,8 @@ fn doubted_rule(verdict: &Verdict, layer: StackLayer, inputs: &CallInputs) -> Op
 
 /// The request for this very call on which approvers have decided.
 fn decided_request(
-    (state, now): (&State, Micros),
+    state: &State,
+    now: Micros,
     grant: GrantId,
     digest: impl FnOnce() -> Option<[u8; 32]>,
 ) -> Option<&ApprovalRequest> {
@@ -221,15 +222,17 @@ impl CallDecision {
     /// that request's rules, so that it uses its approval up, or stays rejected.
     pub fn look_up(
         &mut self,
-        (state, now): (&State, Micros),
-        (grant, lookup): (GrantId, &SetLookup),
+        state: &State,
+        now: Micros,
+        grant: GrantId,
+        lookup: &SetLookup,
         digest: impl FnOnce() -> Option<[u8; 32]>,
         used: &mut ValueUse,
     ) {
         let Some((details, controls)) = self.details.as_mut().zip(self.controls.as_mut()) else {
             return;
         };
-        let decided = decided_request((state, now), grant, digest);
+        let decided = decided_request(state, now, grant, digest);
         for (rule, test) in &mut details.tests {
             lookup.remove_known(state, test, now, used);
             if test.values.is_empty() && decided.is_none_or(|request| !request.rules.contains(rule))

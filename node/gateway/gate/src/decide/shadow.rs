@@ -12,7 +12,8 @@ const RULES_MAX: usize = 16;
 
 /// `shadow` is the stack `active` with a shadow policy in one layer.
 pub(super) fn evaluate(
-    ((shadow, replaced), active): (&(PolicyStack, StackLayer), &PolicyStack),
+    (shadow, replaced): &(PolicyStack, StackLayer),
+    active: &PolicyStack,
     caller: InputSources<'_>,
     call: &Call,
     pin: Pin<'_>,

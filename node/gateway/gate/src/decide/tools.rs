@@ -72,7 +72,8 @@ impl CompiledTools {
     pub(crate) async fn pinned(
         &self,
         replica: &Replica,
-        (server, grant): (ServerId, GrantId),
+        server: ServerId,
+        grant: GrantId,
         tool: &str,
         needs_schema: bool,
     ) -> Result<PinnedTool, Refusal> {

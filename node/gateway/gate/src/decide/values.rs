@@ -69,7 +69,7 @@ impl Policies {
             let digest = || self.approvals.digest(grant, call);
             self.keys
                 .replica
-                .read(|state| ruled.look_up((state, now), (grant.id, &lookup), digest, used));
+                .read(|state| ruled.look_up(state, now, grant.id, &lookup, digest, used));
         }
         Ok(())
     }

@@ -296,7 +296,7 @@ async fn owed(
     let ending = exchange.end(answer, event.raw, evidence);
     Some(match due {
         LateAnswerUse::Again => event_of(ending),
-        LateAnswerUse::First => late(exchange, &id, debt, (ending, bytes)).await,
+        LateAnswerUse::First => late(exchange, &id, debt, ending, bytes).await,
     })
 }
 
@@ -305,7 +305,8 @@ async fn late(
     exchange: &Exchange<'_>,
     id: &Id,
     debt: &ResumableCall,
-    (ending, bytes): (Ending, u64),
+    ending: Ending,
+    bytes: u64,
 ) -> Vec<u8> {
     let gateway = exchange.gateway;
     let ClassifiedResponse { status, cause, handed, evidence, reply, .. } =

@@ -77,7 +77,7 @@ pub(crate) async fn list(
         Filtered::Event(event) => event.data.as_deref().unwrap_or_default(),
     });
     let FilteredList { reply: filtered, hashes, needs_survey } =
-        compare_and_filter(&exchange, policy, &came, (from_first, has_apps)).await?;
+        compare_and_filter(&exchange, policy, &came, from_first, has_apps).await?;
     let [offered_hash, shown_hash] = hashes;
     let digest = policy.map(own_digest);
     let page = match filtered {
@@ -126,7 +126,8 @@ async fn compare_and_filter(
     exchange: &Exchange<'_>,
     policy: Option<&PolicyStack>,
     came: &Filtered,
-    (is_first, has_apps): (bool, bool),
+    is_first: bool,
+    has_apps: bool,
 ) -> Result<FilteredList, Refusal> {
     // Without a policy, no tool is shown.
     let shows = |tool: &str| policy.is_some_and(|policy| policy.shows(tool));
@@ -135,9 +136,16 @@ async fn compare_and_filter(
         return Ok(FilteredList { reply, hashes: Default::default(), needs_survey: false });
     };
     let extent = PageExtent { is_first, is_last: !page.has_next };
-    let caller = (exchange.grant.server, Some(exchange.grant.id), has_apps);
-    let ComparedList { entries, needs_survey, .. } =
-        inventory::compare(exchange.gateway, caller, page.definitions.clone(), extent).await?;
+
+    let ComparedList { entries, needs_survey, .. } = inventory::compare(
+        exchange.gateway,
+        exchange.grant.server,
+        Some(exchange.grant.id),
+        has_apps,
+        page.definitions.clone(),
+        extent,
+    )
+    .await?;
     let prepared = prepare(exchange.gateway, policy, page, entries);
     let entry = |tool: &str| prepared.entries.get(tool).filter(|_| shows(tool));
     if page.shown_names.iter().any(|name| entry(name) != Some(&ListEntry::AsListed)) {

@@ -79,7 +79,7 @@ async fn initialize(
         received: call.received(),
     };
     let send = async |body: String| {
-        let call = read::rewritten(gateway, grant, facts, (body, Some(session.clone()))).await?;
+        let call = read::rewritten(gateway, grant, facts, body, Some(session.clone())).await?;
         let (mut answer, _pending) = ResponseSender::pair();
         Box::pin(pass(gateway, grant, call, &mut answer)).await
     };

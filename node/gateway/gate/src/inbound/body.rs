@@ -58,7 +58,8 @@ impl RequestBody {
     /// Reads the whole body, at most `bytes_max`, within `time`.
     pub(super) async fn take(
         &mut self,
-        (bytes_max, memory): (usize, BodyMemory),
+        bytes_max: usize,
+        memory: BodyMemory,
         time: Duration,
     ) -> Result<Bytes, Refusal> {
         if self.declared.is_some_and(|bytes| bytes > bytes_max) {

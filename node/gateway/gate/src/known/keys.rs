@@ -109,7 +109,8 @@ impl ValueKey {
     /// Encrypts values for a set that may have at most `max`.
     pub fn seal<'v>(
         &self,
-        (set, kind): (&str, ValueKind),
+        set: &str,
+        kind: ValueKind,
         until: Option<Micros>,
         max: u32,
         values: impl IntoIterator<Item = &'v str>,

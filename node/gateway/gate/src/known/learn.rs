@@ -97,12 +97,8 @@ impl FieldValues {
         let (values, fingerprints): (Vec<_>, Vec<_>) =
             new.take(room.min(LEARNED_MAX)).map(|(value, _, it)| (&**value, *it)).unzip();
         values.first()?;
-        let values = key.seal(
-            (&set.name, set.kind),
-            Some(expiry(now, set.expires_seconds)),
-            set.max,
-            values,
-        );
+        let values =
+            key.seal(&set.name, set.kind, Some(expiry(now, set.expires_seconds)), set.max, values);
         Some(KnownCommand::Learn { grant, call, policy: self.policy, values, fingerprints }.into())
     }
 }

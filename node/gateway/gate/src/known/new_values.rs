@@ -80,8 +80,13 @@ impl ValueKey {
             by_set.entry(set).or_default().insert(value);
         }
         let sealed = by_set.into_iter().filter_map(|(set, values)| {
-            let named = (&*set.name, ValueKind::named(&set.kind)?);
-            Some(self.seal(named, Some(expiry(now, set.seconds)), set.max, values))
+            Some(self.seal(
+                &*set.name,
+                ValueKind::named(&set.kind)?,
+                Some(expiry(now, set.seconds)),
+                set.max,
+                values,
+            ))
         });
         sealed.collect()
     }

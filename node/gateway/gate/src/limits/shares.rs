@@ -33,7 +33,8 @@ pub struct Share(Shares, Party, usize);
 
 impl Shares {
     /// Whether a party may have more of `free` scarce places, for a request that has `own` already.
-    pub(crate) fn is_within_share(&self, (party, own): (Party, usize), free: usize) -> bool {
+    pub(crate) fn is_within_share(&self, holder: (Party, usize), free: usize) -> bool {
+        let (party, own) = holder;
         let of_other_requests = self.held_by(party).saturating_sub(own);
         of_other_requests.saturating_mul(FREE_PLACES_DIVISOR) < free
     }

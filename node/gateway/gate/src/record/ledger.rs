@@ -240,10 +240,13 @@ impl Ledger {
         replica: Replica,
         clock: Clock,
         limits: &Limits,
-        (deadlines, told, tasks): (SharedDeadlines, Option<Arc<str>>, TaskTracker),
-        (committers, signer): (Committers, RequestSigner),
+        deadlines: SharedDeadlines,
+        told: Option<Arc<str>>,
+        tasks: TaskTracker,
+        keys: (Committers, RequestSigner),
         sso_url: Option<String>,
     ) -> Self {
+        let (committers, signer) = keys;
         Self {
             signer,
             committers,
@@ -261,11 +264,12 @@ impl Ledger {
 
     fn admitted(
         &self,
-        (admitted, of): (AdmittedCall, &Call),
+        call: (AdmittedCall, &Call),
         committer: Option<Committer>,
         inspector: Option<Arc<Inspector>>,
         send_by: Moment,
     ) -> Admitted {
+        let (admitted, of) = call;
         let AdmittedCall { call, index, frame, .. } = admitted;
         of.note_record(index, frame);
         Admitted {
@@ -310,8 +314,7 @@ impl Ledger {
             }
         }
         let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
-        let (command, missing) =
-            intents::command(known, grant, (calls, &committers, kept), decided);
+        let (command, missing) = intents::command(known, grant, calls, &committers, kept, decided);
         if let Some(elements) = self.counted_denials(grant, calls, &command) {
             return Err(self.denied(grant, calls, elements, messages));
         }
@@ -372,7 +375,7 @@ impl Ledger {
             if let Some(claims) = &used.values.claims {
                 let ids = (grant.id, used.call);
                 let left = admit_by.left(self.clock.moment());
-                let encrypted = self.committers.encrypt_text(ids, (CLAIMS, claims.text()), left);
+                let encrypted = self.committers.encrypt_text(ids, CLAIMS, claims.text(), left);
                 used.recorded.claims = encrypted.await?;
             }
         }
@@ -386,8 +389,15 @@ impl Ledger {
         reasons: &str,
         by: Moment,
     ) -> Option<([u8; 32], Ciphertext)> {
-        let text = (CHECK_REASON, Some(reasons).filter(|it| !it.is_empty())?);
-        self.committers.encrypt_text(ids, text, by.left(self.clock.moment())).await.ok()?
+        self.committers
+            .encrypt_text(
+                ids,
+                CHECK_REASON,
+                Some(reasons).filter(|it| !it.is_empty())?,
+                by.left(self.clock.moment()),
+            )
+            .await
+            .ok()?
     }
 
     /// Counts the missing payloads of an intent, if it was recorded.

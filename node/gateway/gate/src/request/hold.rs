@@ -96,7 +96,7 @@ pub(super) async fn carry_out(
     if denied.wait.is_zero() && dialog.is_none() {
         return Err(denied.refusal());
     }
-    let held = HeldCall::new(gateway, grant, &call, (&denied, dialog), answer);
+    let held = HeldCall::new(gateway, grant, &call, &denied, dialog, answer);
     let held = held.ok_or_else(|| denied.refusal())?;
     if let Some(reply) = notices.input_required(&call).filter(|_| !is_input_round) {
         gateway.note_refusal(grant, &denied.refusal());
@@ -124,7 +124,8 @@ impl<'a> HeldCall<'a> {
         gateway: &'a Arc<Gateway>,
         grant: &'a Grant,
         call: &Call,
-        (denied, dialog): (&DeniedCall, Option<String>),
+        denied: &DeniedCall,
+        dialog: Option<String>,
         answer: &ResponseSender,
     ) -> Option<Self> {
         // Only a stream keeps the connection alive, and shows a disconnect through proxies. A hook
@@ -139,8 +140,10 @@ impl<'a> HeldCall<'a> {
         let key = waiting_key(gateway, grant, call, call.asker().id?.meaning());
         let slot = gateway.sessions.waiting.enter(
             &gateway.limits,
-            (key, call.received()),
-            (&request.0, dialog),
+            key,
+            call.received(),
+            &request.0,
+            dialog,
             answer.is_relayed,
         )?;
         Some(Self { gateway, grant, slot, request })

@@ -44,8 +44,10 @@ pub(super) async fn handle(
     let handled = async {
         // Arguments get their own limit when the call is read.
         let memory = gateway.places.capacity.hook_memory(grant.party);
-        let room = (gateway.limits.hook_bytes(), memory);
-        let body = inbound.take_body(room, gateway.deadlines().body).await?;
+
+        let body = inbound
+            .take_body(gateway.limits.hook_bytes(), memory, gateway.deadlines().body)
+            .await?;
         let mut event = HookEvent::parse(client, &body)
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
@@ -143,8 +145,18 @@ impl HookRequest<'_> {
                     HookStatus::Cancelled => Status::Cancelled,
                 };
                 let policy = gateway.policies.active_policy(grant).await?;
-                let rules = (policy.as_ref(), event.tool());
-                gateway.ledger.record_reported(grant, key, rules, (status, event.result())).await?;
+
+                gateway
+                    .ledger
+                    .record_reported(
+                        grant,
+                        key,
+                        policy.as_ref(),
+                        event.tool(),
+                        status,
+                        event.result(),
+                    )
+                    .await?;
             }
         }
         Ok(pass())
@@ -160,11 +172,11 @@ impl HookRequest<'_> {
         let Some((session, cwd)) = event.session.as_deref().zip(event.cwd.as_deref()) else {
             return Ok(event.arguments(None, None));
         };
-        let workspace = gateway.ledger.workspace(grant, (session, cwd), secret).await?;
+        let workspace = gateway.ledger.workspace(grant, session, cwd, secret).await?;
         let mut roots = event.worktrees();
         let mut first = None;
         for root in &roots {
-            if gateway.ledger.workspace(grant, (session, root), secret).await? == Some(root) {
+            if gateway.ledger.workspace(grant, session, root, secret).await? == Some(root) {
                 first = Some(root.clone());
             }
         }

@@ -90,6 +90,6 @@ async fn store(
 /// The session of an HTTP server, unless it is too long to store.
 fn sealed_session(gateway: &Gateway, grant: &Grant, call: &Call) -> Option<String> {
     let session = call.session().filter(|session| session.owner.is_none())?;
-    let sealed = gateway.sessions.key.seal((session, None), grant.id, grant.server)?;
+    let sealed = gateway.sessions.key.seal(session, None, grant.id, grant.server)?;
     (sealed.len() <= limits::SEALED_SESSION_BYTES).then_some(sealed)
 }

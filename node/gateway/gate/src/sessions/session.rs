@@ -159,7 +159,8 @@ impl SessionKey {
     /// long.
     pub(crate) fn seal(
         &self,
-        (session, hello): (&Session, Option<&ClientHello>),
+        session: &Session,
+        hello: Option<&ClientHello>,
         grant: GrantId,
         server: ServerId,
     ) -> Option<String> {
@@ -265,7 +266,7 @@ mod tests {
         let key = SessionKey::new(&[9; 32]);
         let session = Session::new("21f4f0d0-9e06".to_owned(), "2025-11-25".to_owned(), Some(7))
             .with_cookies(Some(HeaderValue::from_static("LB=1; a=b")));
-        let text = key.seal((&session, None), GRANT, SERVER).unwrap();
+        let text = key.seal(&session, None, GRANT, SERVER).unwrap();
         (key, session, text)
     }
 

@@ -61,8 +61,10 @@ impl WaitingCalls {
     pub(crate) fn enter(
         &self,
         limits: &Limits,
-        (key, received): (RequestKey, Moment),
-        (request, dialog): (&str, Option<String>),
+        key: RequestKey,
+        received: Moment,
+        request: &str,
+        dialog: Option<String>,
         is_relayed: bool,
     ) -> Option<WaitingSlot<'_>> {
         let mut calls = self.calls.lock();

@@ -180,7 +180,7 @@ async fn decide(
             commit_review(context, request, review, true).await
         }
         Ok(_) | Err(_) => {
-            let command = decision_on_call((user.clone(), request.id.clone()), decision);
+            let command = decision_on_call(user.clone(), request.id.clone(), decision);
             commit_decision(context, request, user, &command, None).await
         }
     };
@@ -262,7 +262,8 @@ pub(crate) async fn review(
 }
 
 fn decision_on_call(
-    (user, request): (String, String),
+    user: String,
+    request: String,
     decision: Result<Option<String>, RefusalReason>,
 ) -> Command {
     match decision {

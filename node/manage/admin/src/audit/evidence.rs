@@ -124,7 +124,7 @@ pub(crate) async fn prune(
         if first_kept <= state.pruned().map_or(0, |pruned| pruned.before) {
             return Err(AdminApiError::NothingToPrune);
         }
-        check_prunable(state, (first_kept, since), asked.skip_exports.is_some())?;
+        check_prunable(state, first_kept, since, asked.skip_exports.is_some())?;
         Ok((state.version(), state.slowest_export().is_some()))
     })?;
     let mut record = None;

@@ -149,7 +149,7 @@ pub(crate) async fn part(
         context.console.noted.lock().insert(admin.0, until);
     }
     blocking(move || {
-        let archived = archived_part(&context, &path, (first, last));
+        let archived = archived_part(&context, &path, first, last);
         if let Some((bytes, size)) = archived.map_err(|error| unreadable_log(&error))? {
             return partial_content(first, bytes, size);
         }
@@ -173,7 +173,8 @@ pub(crate) async fn part(
 fn archived_part(
     context: &AdminContext,
     path: &str,
-    (first, last): (u64, u64),
+    first: u64,
+    last: u64,
 ) -> io::Result<Option<(Vec<u8>, u64)>> {
     let log = context.audit_log.whole_log();
     let name = path.split_once('/').filter(|it| it.0 == layout::SEGMENTS);

@@ -69,7 +69,7 @@ pub(super) async fn put(
     let context = &change.context;
     let name = &*change.name;
     let put =
-        context.replica.read(|state| operations::put(state, (&change.actor.0, name), &config))?;
+        context.replica.read(|state| operations::put(state, &change.actor.0, name, &config))?;
     if let Some(mut put) = put {
         if let (CheckCommand::Put { expected, .. }, Some(revision)) = (&mut put, held_to) {
             *expected = revision;

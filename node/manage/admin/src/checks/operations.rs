@@ -35,7 +35,8 @@ fn invalid(why: impl Into<String>) -> AdminApiError {
 /// Builds the command that stores a check; `None` if the check is unchanged.
 pub(super) fn put(
     state: &State,
-    (actor, name): (&str, &str),
+    actor: &str,
+    name: &str,
     config: &CheckConfig,
 ) -> Result<Option<CheckCommand>, AdminApiError> {
     checks::version(state, RELEASE_1_1)?;

@@ -18,7 +18,7 @@ impl Planner<'_> {
             self.unlisted("check", &stored.name, remove.into());
         }
         for (name, check) in &wanted.checks {
-            let put = operations::put(state, (&self.context.actor, name), check);
+            let put = operations::put(state, &self.context.actor, name, check);
             if let Some(Some(put)) = self.at(&["checks", name], put) {
                 self.push(put);
             }

@@ -236,7 +236,7 @@ impl<'a> Planner<'a> {
             stored.filter(|id| !self.request.prune || self.is_foreign(&TeamObject::Server(*id)))
         });
         if id.is_none() {
-            self.missing(path, ("server", "servers"), name, stored.is_some());
+            self.missing(path, "server", "servers", name, stored.is_some());
         }
         id
     }
@@ -247,7 +247,7 @@ impl<'a> Planner<'a> {
         let is_pruned =
             self.request.prune && !self.is_foreign(&TeamObject::Policy(name.to_owned()));
         if !self.wanted.policies.contains_key(name) && (is_pruned || !is_stored) {
-            self.missing(path, ("policy", "policies"), name, is_stored);
+            self.missing(path, "policy", "policies", name, is_stored);
         }
     }
 
@@ -260,7 +260,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn missing(&mut self, path: &[&str], (kind, list): (&str, &str), name: &str, is_stored: bool) {
+    fn missing(&mut self, path: &[&str], kind: &str, list: &str, name: &str, is_stored: bool) {
         let why = if is_stored {
             "is not in the files, so `--prune` would remove it"
         } else {

@@ -129,7 +129,7 @@ pub(crate) async fn create(
     let link = new.collect.then(|| operations::link(GrantId(token.id()), now));
     let (ticket, link) = link.map(|(ticket, path)| (ticket, context.broker.url(&path))).unzip();
     let more =
-        |state: &ClusterState| more_servers(state, &admin.0, (GrantId(token.id()), server), &new);
+        |state: &ClusterState| more_servers(state, &admin.0, GrantId(token.id()), server, &new);
     let mut commands = vec![put];
     let bind = |state: &ClusterState| {
         operations::bind(state, &admin.0, GrantId(token.id()), new.binding.as_ref())
@@ -146,7 +146,7 @@ pub(crate) async fn create(
     let waits = submit::unless_approval_is_needed(&context, &admin, title.clone(), &commands).await;
     waits.map_err(|refusal| refusal.with_secrets(secret, link.as_deref()))?;
     // If the client disconnects here, the grant exists but its token is lost.
-    let committed = commit_new(&context, &admin, (title, &commands), &new).await;
+    let committed = commit_new(&context, &admin, title, &commands, &new).await;
     committed.map_err(|error| error.with_secrets(secret, link.as_deref()))?;
     context.probe.wait_until_applied().await;
     let made = context.replica.read(|state| GrantMade {
@@ -170,7 +170,8 @@ pub(crate) async fn create(
 async fn commit_new(
     context: &AdminContext,
     admin: &Actor,
-    (title, commands): (String, &[Command]),
+    title: String,
+    commands: &[Command],
     new: &GrantNew,
 ) -> Result<(), AdminApiError> {
     let checked = |result| {
@@ -210,7 +211,8 @@ fn part_terms<'a>(
 fn more_servers(
     state: &ClusterState,
     actor: &str,
-    (grant, server): (GrantId, ServerId),
+    grant: GrantId,
+    server: ServerId,
     new: &GrantNew,
 ) -> Result<Vec<Command>, AdminApiError> {
     let name = &servers::operations::find(state, &new.server)?.name;

@@ -99,9 +99,10 @@ pub(crate) fn update(actor: &str, grant: &Grant, change: impl FnOnce(&mut GrantP
 pub(crate) fn isolate(
     state: &State,
     actor: &str,
-    (grant, owner): (GrantId, Option<&str>),
+    holder: (GrantId, Option<&str>),
     is_isolated: bool,
 ) -> Result<Command, AdminApiError> {
+    let (grant, owner) = holder;
     if is_isolated && owner.is_some() {
         return Err(AccessRefusal::IsolatedWithUser.into());
     }

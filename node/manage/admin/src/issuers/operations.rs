@@ -104,10 +104,11 @@ pub(super) fn check_distinct<'a>(
 /// whether a grant with that name exists for this issuer after the change.
 pub(super) fn put(
     state: &State,
-    (actor, name): (&str, &str),
+    names: (&str, &str),
     config: &IssuerConfig,
     has_grant: impl Fn(&str) -> bool,
 ) -> Result<Option<IssuerCommand>, AdminApiError> {
+    let (actor, name) = names;
     placeholder(state, name)?;
     let settings = settings(config)?;
     let old = state.issuer(name);

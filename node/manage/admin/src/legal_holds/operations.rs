@@ -67,7 +67,8 @@ pub(crate) fn hold_config(hold: &LegalHold) -> HoldConfig {
 /// records below `before`. `since` is the time of the record at `before`.
 pub(crate) fn check_prunable(
     state: &State,
-    (before, since): (u64, Micros),
+    before: u64,
+    since: Micros,
     skips_exports: bool,
 ) -> Result<(), AdminApiError> {
     if let Some((hold, _)) = state.earliest_hold().filter(|(_, from)| *from <= since) {

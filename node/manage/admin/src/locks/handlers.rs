@@ -130,9 +130,10 @@ async fn find(context: &AdminContext, id: &str) -> Result<(LockId, LockInfo), Ad
 async fn commit(
     context: &AdminContext,
     admin: &Actor,
-    (verb, lock): (&str, &LockInfo),
+    title: (&str, &LockInfo),
     command: LockCommand,
 ) -> Result<(), AdminApiError> {
+    let (verb, lock) = title;
     // The state refuses it too, but only after an approval that could not help.
     if context.replica.whole().read(|state| state.lifts_own_lock(&command)) {
         return Err(AdminApiError::NotDecided(ApprovalFailure::OwnLock));

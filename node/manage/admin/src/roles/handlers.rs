@@ -54,8 +54,9 @@ pub(crate) async fn add(
         if operations::assigned(state, &new.user).is_ok() {
             return Err(AdminApiError::RoleTaken { name: new.user });
         }
-        let names = (&*admin.0, &*new.user);
-        let (hash, token) = operations::next_token(state, names, new.token_hash.as_deref())?;
+
+        let (hash, token) =
+            operations::next_token(state, &*admin.0, &*new.user, new.token_hash.as_deref())?;
         let staff =
             RoleAssignment { user: new.user, role: new.role, token: hash, expires: expires? };
         let servers = server_names(state, &new.servers)?;
@@ -106,7 +107,7 @@ pub(crate) async fn rotate(
             staff.expires = checks::expires(asked.expires.as_deref(), now)?;
         }
         let given = asked.token_hash.as_deref();
-        let (hash, token) = operations::next_token(state, (&admin.0, &user), given)?;
+        let (hash, token) = operations::next_token(state, &admin.0, &user, given)?;
         if token.is_none() && given.is_none() {
             return Err(AdminApiError::TokenOfOther { name: staff.user });
         }

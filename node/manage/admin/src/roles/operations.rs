@@ -105,7 +105,8 @@ pub(crate) fn assigned(state: &State, name: &str) -> Result<RoleAssignment, Admi
 /// of a token that the user has generated.
 pub(crate) fn next_token(
     state: &State,
-    (actor, user): (&str, &str),
+    actor: &str,
+    user: &str,
     given: Option<&str>,
 ) -> Result<(TokenHash, Option<String>), AdminApiError> {
     if let Some(hex) = given {

@@ -222,18 +222,14 @@ impl SetSnapshot {
         &self,
         actor: &str,
         key: &ValueKey,
-        (kind, until): (ValueKind, Option<Micros>),
+        kind: ValueKind,
+        until: Option<Micros>,
         values: &[String],
     ) -> Vec<Command> {
         let add = |values: &[String]| KnownCommand::Add {
             actor: actor.to_owned(),
             source: ValueSource::Administrator,
-            values: key.seal(
-                (&self.name, kind),
-                until,
-                u32::MAX,
-                values.iter().map(String::as_str),
-            ),
+            values: key.seal(&self.name, kind, until, u32::MAX, values.iter().map(String::as_str)),
         };
         values.chunks(limits::VALUES_PUT).map(add).map(Command::from).collect()
     }

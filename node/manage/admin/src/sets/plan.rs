@@ -153,7 +153,7 @@ impl Planner<'_> {
         let commands = &mut self.planned.commands;
         commands.extend(set.remove(actor, key, &Vec::from_iter(unwanted)));
         for (until, values) in by_expiry {
-            commands.extend(set.add(actor, key, (kind, until), &values));
+            commands.extend(set.add(actor, key, kind, until, &values));
         }
     }
 }

@@ -67,7 +67,7 @@ pub(crate) async fn apply(
     let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
     respond::catch_up(&context).await?;
     let (put, rules) = context.replica.read(|state| {
-        let (put, rules) = operations::put(state, (&admin.0, context.replica.team()), text)?;
+        let (put, rules) = operations::put(state, &admin.0, context.replica.team(), text)?;
         let limited = rules.team_groups.iter().flatten().map(|(team, _)| &**team);
         let mut teams = rules.roles.iter().filter_map(|rule| rule.team.as_deref()).chain(limited);
         teams.try_for_each(|team| crate::teams::operations::check_exists(state, team))?;

@@ -16,7 +16,8 @@ use crate::web::problem::AdminApiError;
 /// Validates an SSO rules document. The caller must check that its servers and policies exist.
 pub(crate) fn put(
     state: &State,
-    (actor, team): (&str, Option<&str>),
+    actor: &str,
+    team: Option<&str>,
     text: &str,
 ) -> Result<(Command, Rules), AdminApiError> {
     if let Some(team) = team {

@@ -19,7 +19,7 @@ impl Planner<'_> {
         let Some(wanted) = &self.wanted.sso else {
             return self.unlisted_sso(stored);
         };
-        let put = operations::put(self.state, (&self.context.actor, team), &wanted.to_string());
+        let put = operations::put(self.state, &self.context.actor, team, &wanted.to_string());
         let Some((command, rules)) = self.at(&["sso"], put) else {
             return;
         };

@@ -36,7 +36,7 @@ pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -
         let name = state.object_name(object).unwrap_or_default();
         let from = state.team_of(object);
         let (kind, more) = match object {
-            TeamObject::Server(id) => ("server", of_server(state, *id, objects, (from, to))),
+            TeamObject::Server(id) => ("server", of_server(state, *id, objects, from, to)),
             TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects, to)),
             TeamObject::Credential(_) => {
                 ("credential", servers::describe::credential_uses(state, &name, None))
@@ -57,7 +57,8 @@ fn of_server(
     state: &State,
     id: ServerId,
     moved: &[TeamObject],
-    (from, to): (Option<&str>, Option<&str>),
+    from: Option<&str>,
+    to: Option<&str>,
 ) -> Vec<String> {
     let active = state.grants_on(id).filter(|grant| grant.revoked_at.is_none());
     let mut names = Vec::from_iter(active.map(|grant| &*grant.label));

@@ -66,7 +66,7 @@ pub(crate) async fn require_admin_auth(
     let admitted = async {
         let (bearer, session) = identified?;
         let (admin, staff) = authenticate(&context, &bearer, needed).await?;
-        let team = team_choice::choose(&context, staff.as_ref(), (needed, guard.teams), named?)?;
+        let team = team_choice::choose(&context, staff.as_ref(), needed, guard.teams, named?)?;
         Ok::<_, AdminApiError>((admin, staff, team, bearer, session))
     };
     let mut response = match admitted.await {
@@ -225,7 +225,7 @@ pub(crate) async fn authorize(
     needed: Permission,
 ) -> Result<(Actor, Option<RoleAssignment>), AdminApiError> {
     let (admin, staff) = authenticate(context, bearer, needed).await?;
-    team_choice::choose(context, staff.as_ref(), (needed, TeamUse::Any), None)?;
+    team_choice::choose(context, staff.as_ref(), needed, TeamUse::Any, None)?;
     Ok((admin, staff))
 }
 

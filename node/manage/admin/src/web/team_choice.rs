@@ -38,7 +38,8 @@ pub(super) fn named(headers: &HeaderMap) -> Result<Option<String>, AdminApiError
 pub(super) fn choose(
     context: &AdminContext,
     staff: Option<&RoleAssignment>,
-    (needed, teams): (Permission, TeamUse),
+    needed: Permission,
+    teams: TeamUse,
     named: Option<String>,
 ) -> Result<Option<String>, AdminApiError> {
     let central = require_in(context, staff, None, needed);

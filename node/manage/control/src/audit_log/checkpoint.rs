@@ -201,7 +201,7 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
             let log = audit_log.identity.dir.log();
             let pruned = audit_log.cluster.read(|state| state.local_boundary().cloned());
             let roots = audit_log.cluster.tile_roots().since(reached >> TILE_HEIGHT);
-            let extend = move || extend_tiles(tiles, &log, (size, &roots), pruned);
+            let extend = move || extend_tiles(tiles, &log, size, &roots, pruned);
             let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
                 let extended = tokio::task::spawn_blocking(extend).await;
                 extended.map_err(io::Error::other)
@@ -238,7 +238,8 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
 fn extend_tiles(
     tiles: Option<TileWriter>,
     log: &Path,
-    (size, roots): (u64, &BTreeMap<u64, [u8; 32]>),
+    size: u64,
+    roots: &BTreeMap<u64, [u8; 32]>,
     pruned: Option<Pruned>,
 ) -> Result<TileWriter, RecordsError> {
     let open = || open_tiles(log, pruned);

@@ -267,7 +267,7 @@ impl BootstrappingNode<'_> {
         } else {
             let proof = self.secret.proof(ca, self.joiner.name, &self.joiner.key.public());
             let token = format!("{PROOF_PREFIX}{proof}");
-            joining::ask_with(at, ca, (&token, PROOF_PREFIX.as_bytes()), &self.joiner).await
+            joining::ask_with(at, ca, &token, PROOF_PREFIX.as_bytes(), &self.joiner).await
         };
         joined.map_err(|error| with_causes(&error))
     }

@@ -172,14 +172,15 @@ pub async fn ask(
     joiner: &Joiner<'_>,
 ) -> Result<Welcome, JoiningError> {
     let Invitation { token, authority } = invitation;
-    ask_with(address, *authority, (token.expose(), &token.id()), joiner).await
+    ask_with(address, *authority, token.expose(), &token.id(), joiner).await
 }
 
 /// Like [`ask`], with a token or a proof of the cluster secret. The joiner's key signs `signed`.
 pub(super) async fn ask_with(
     address: &str,
     authority: Fingerprint,
-    (token, signed): (&str, &[u8]),
+    token: &str,
+    signed: &[u8],
     joiner: &Joiner<'_>,
 ) -> Result<Welcome, JoiningError> {
     let proof = joiner.key.prove(signed)?;
@@ -371,7 +372,7 @@ async fn let_in(
     let learner = MemberChange::AddLearner { node: NodeId::from(number), peer };
     entrance.members.change(learner).await.map_err(|error| format!("{error}{ASK_AGAIN}"))?;
     tracing::info!(node = number, %from, "a node joined as a learner");
-    welcome(entrance, (number, speaks), &proved).map_err(|error| format!("{error}{ASK_AGAIN}"))
+    welcome(entrance, number, speaks, &proved).map_err(|error| format!("{error}{ASK_AGAIN}"))
 }
 
 fn prove(public: &str, proof: &str, signed: &[u8]) -> Result<ProvedKey, String> {
@@ -410,7 +411,8 @@ const fn refused(refusal: JoinRefusal) -> &'static str {
 
 fn welcome(
     entrance: &JoinService,
-    (number, speaks): (u32, u16),
+    number: u32,
+    speaks: u16,
     key: &ProvedKey,
 ) -> Result<JoinAcceptedMessage, Box<dyn std::error::Error + Send + Sync>> {
     let origin = entrance.identity.config.cluster.origin.clone();

@@ -117,11 +117,12 @@ impl ConfigLayers {
     fn set(
         &mut self,
         layer: &mut SetInLayer,
-        (key, spelling): (&Setting, Spelling),
+        spelled: (&Setting, Spelling),
         given: &GivenValue<'_>,
         place: ValueOrigin,
         found: String,
     ) -> Result<(), ConfigError> {
+        let (key, spelling) = spelled;
         let before = key.written(&mut self.config);
         let result = self.config.set(key, given);
         let earlier = layer.insert(key.to_string(), (spelling, place.clone()));

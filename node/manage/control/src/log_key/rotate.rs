@@ -43,8 +43,9 @@ pub async fn rotate(audit_log: &AuditLog, asked: KeyReplacement) -> Result<(), L
         let signed = keys.sign(&former, &text).await;
         Some(signed.map_err(|error| LogKeyError::Former(Box::new(error)))?)
     };
-    let by_former = (&former.key, former_signature.as_ref());
-    let change = SignedKeyChange::new(epoch, by_former, (&new.key, &signature));
+
+    let change =
+        SignedKeyChange::new(epoch, &former.key, former_signature.as_ref(), &new.key, &signature);
     let command = Command::LogKeyRotate(Box::new(LogKeyRotation {
         actor: asked.actor,
         signatures: change.ok_or(LogKeyError::Reused)?.to_text(),

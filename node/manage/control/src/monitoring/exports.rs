@@ -45,7 +45,7 @@ async fn send(
     let settings = &destination.settings;
     let identity = &senders.audit_log.identity;
     let folder = identity.config.monitoring.export_dir.as_deref().map(Path::new);
-    let mut sink = EventSink::new(&senders.client, (&destination.name, settings), folder)?;
+    let mut sink = EventSink::new(&senders.client, &destination.name, settings, folder)?;
     let encoding = EventEncoding {
         format: settings.format.unwrap_or(EventFormat::Flat),
         framing: EventFraming::of(settings.kind),

@@ -108,8 +108,9 @@ async fn post(senders: &Senders, body: Bytes) -> Result<Bytes, DeliveryError> {
     };
     for header in settings.traces_headers.iter().flat_map(|it| FixedHeader::parse(it)) {
         let no_grant = GrantId([0; 12]);
-        let used = (&mut Vec::new(), &mut Vec::new());
-        let value = senders.secrets.fill(header.value(), &no_grant, used).await;
+
+        let value =
+            senders.secrets.fill(header.value(), &no_grant, &mut Vec::new(), &mut Vec::new()).await;
         let value = value.map_err(|error| DeliveryError::caused("`traces.headers`", &error))?;
         headers.append(header.name(), value);
     }

@@ -106,7 +106,9 @@ fn told(error: &dyn std::error::Error) -> String {
 /// Asks all other members to prove that they can unwrap a data key.
 pub(super) async fn ask_all(
     members: &Members,
-    (vault, wrapped, key): (&VaultId, &[u8], &DataKey),
+    vault: &VaultId,
+    wrapped: &[u8],
+    key: &DataKey,
     seal_key: Option<&Token>,
 ) -> Result<(), RotateError> {
     let mut nonce = [0; 32];

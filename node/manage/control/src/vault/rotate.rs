@@ -89,9 +89,9 @@ pub async fn rotate(
     let key = DataKey::generate(next)?;
     let wrapped = vault.keys.wrap(&id, &key).await?;
     let seal_key = vault.keys.key_for_peers();
-    proof::ask_all(members, (&id, &wrapped, &key), seal_key.as_ref()).await?;
+    proof::ask_all(members, &id, &wrapped, &key, seal_key.as_ref()).await?;
     vault.remember(&wrapped, &key);
-    let put = key_put(actor, (id, &key, wrapped), &recovery, leaked)?;
+    let put = key_put(actor, id, &key, wrapped, &recovery, leaked)?;
     let put = Command::Vault(VaultCommand::KeyPut(put));
     let result = vault.replica.commit(&put).await?;
     // Any other result means that a concurrent rotation came first.
@@ -108,7 +108,9 @@ pub fn new_id() -> Result<VaultId, VaultError> {
 /// Builds the command that activates a data key.
 pub fn key_put(
     actor: String,
-    (vault, key, wrapped): (VaultId, &DataKey, Vec<u8>),
+    vault: VaultId,
+    key: &DataKey,
+    wrapped: Vec<u8>,
     recovery: &Token,
     leaked: bool,
 ) -> Result<VaultKeyPut, VaultError> {

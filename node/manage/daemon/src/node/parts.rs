@@ -216,12 +216,15 @@ pub(super) type ReceiverParts = (ReceiverClient, Secrets);
 /// Builds the gateway, the token broker, and the client for destinations and traces.
 pub(super) fn gateway(
     cluster: &Cluster,
-    (identity, vault, sso): (&Arc<Identity>, &Arc<Vault>, SsoSettings),
+    identity: &Arc<Identity>,
+    vault: &Arc<Vault>,
+    sso: SsoSettings,
     stamps: &Arc<Timestamper>,
-    (door, session_key, certificates): (IngressSettings, SessionKey, &Certificates),
+    ingress: (IngressSettings, SessionKey, &Certificates),
     own_ports: Vec<u16>,
     call_threads: &CallThreads,
 ) -> (Arc<Gateway>, Arc<TokenBroker>, ReceiverParts) {
+    let (door, session_key, certificates) = ingress;
     let Identity { config, dir, clock, .. } = &**identity;
     let replica = cluster.replica().clone();
     let members = cluster.members().clone();
@@ -241,9 +244,16 @@ pub(super) fn gateway(
     let provider_trust = trust.and(certificates.provider_ca.as_ref());
     let trust = trust.and(certificates.upstream_ca.as_ref());
     let fetcher = |trust| Fetcher::new(trust, limits.ways.clone(), *clock);
-    let fetchers = (fetcher(&trust), fetcher(&provider_trust));
+
     let issuers = IssuerVerifier::new(replica.clone(), *clock, Box::new(fetcher(&provider_trust)));
-    let broker = TokenBroker::new(store, fetchers, sso, secrets.clone(), tasks.clone());
+    let broker = TokenBroker::new(
+        store,
+        fetcher(&trust),
+        fetcher(&provider_trust),
+        sso,
+        secrets.clone(),
+        tasks.clone(),
+    );
     let secrets = secrets.with_credential_store(Arc::clone(&broker) as Arc<dyn CredentialStore>);
     let receivers = (receiver_client(&limits.ways, &trust, *clock), secrets.clone());
     let checks = CheckClient::new(
@@ -320,7 +330,8 @@ pub(super) type Listeners = Vec<(TcpListener, Option<Arc<SsoEndpoint>>)>;
 pub(super) fn take_calls(
     gateway: &Arc<Gateway>,
     listeners: Listeners,
-    (cluster, start): (&Cluster, &StartOptions),
+    cluster: &Cluster,
+    start: &StartOptions,
     background: &TaskTracker,
     call_threads: &CallThreads,
 ) -> Result<(), NodeError> {

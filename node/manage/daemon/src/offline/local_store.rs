@@ -40,9 +40,10 @@ impl OfflineCluster {
     pub async fn start(
         dir: &Dir,
         config: &Config,
-        (engine, lock): (Rocks, Lock),
+        store: (Rocks, Lock),
         tell: fn(&str),
     ) -> Result<Self, NodeError> {
+        let (engine, lock) = store;
         let start = StartOptions::default();
         let stamps = Arc::new(Timestamper::new(start.clock));
         let mut options = options(dir, config, &start, &stamps)?;

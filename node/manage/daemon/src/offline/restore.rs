@@ -182,8 +182,8 @@ pub async fn restore(
     let alone = OfflineCluster::start(dir, config, storage(dir)?, tell).await?;
     // Always close the node, because its threads hold files in a directory that may be removed
     // again.
-    let with = (choices, &*sealed);
-    let restored = take_over(&alone, genesis, backup, with, now).await;
+
+    let restored = take_over(&alone, genesis, backup, choices, &*sealed, now).await;
     alone.close().await;
     let restored = restored?;
     making.finish(config, &keys)?;
@@ -198,7 +198,8 @@ async fn take_over(
     alone: &OfflineCluster,
     genesis: Genesis,
     backup: &Backup,
-    (choices, credentials): (RestoreChoices<'_>, &[Command]),
+    choices: RestoreChoices<'_>,
+    credentials: &[Command],
     now: Micros,
 ) -> Result<Restored, RestoreError> {
     let state = &backup.state.with_current_defaults();

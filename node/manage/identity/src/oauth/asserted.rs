@@ -26,7 +26,8 @@ impl TokenBroker {
     pub(crate) fn asserted_account(
         &self,
         provider: &Provider,
-        (id, issued): (&str, Micros),
+        id: &str,
+        issued: Micros,
         claims: &Claims,
     ) -> Result<AssertedAccount, OAuthError> {
         let given = &provider.rules.provider;

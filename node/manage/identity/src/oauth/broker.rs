@@ -62,7 +62,8 @@ pub fn settings(connector: &Connector) -> Result<ClientSettings, OAuthError> {
 impl TokenBroker {
     pub fn new(
         store: TokenStore,
-        (fetcher, provider_fetcher): (Fetcher, Fetcher),
+        fetcher: Fetcher,
+        provider_fetcher: Fetcher,
         sso: SsoSettings,
         secrets: Secrets,
         tasks: TaskTracker,

@@ -128,7 +128,7 @@ impl AuthorizationServer {
         if flow.client.is_none() && has_grant() {
             return Ok(());
         }
-        let allowed = self.broker.allowed(flow.server, (owner, &sso_user.groups));
+        let allowed = self.broker.allowed(flow.server, owner, &sso_user.groups);
         let mut in_doubt = replica.read(|it| it.servers_needing_groups(owner, &sso_user.groups));
         in_doubt.retain(|server| [ServerId::ALL, *server].contains(&flow.server));
         let lacks_claim = is_unknown_claim(&sso_user.groups);

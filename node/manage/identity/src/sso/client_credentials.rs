@@ -87,7 +87,7 @@ impl AuthorizationServer {
         }
         // The next request may reach any node.
         self.probe.wait_until_applied().await;
-        let response = self.access_response((&text, token.key.is_some()), server, until);
+        let response = self.access_response(&text, token.key.is_some(), server, until);
         Ok(json(StatusCode::OK, &response))
     }
 
@@ -110,7 +110,8 @@ impl AuthorizationServer {
     /// A token response without a refresh token. `is_bound` is true for a `DPoP` token.
     pub(super) fn access_response(
         &self,
-        (token, is_bound): (&str, bool),
+        token: &str,
+        is_bound: bool,
         server: ServerId,
         until: Micros,
     ) -> Value {

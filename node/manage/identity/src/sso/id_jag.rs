@@ -94,7 +94,7 @@ impl AuthorizationServer {
         let jag = issuers.verify(text.as_bytes(), IssuerUse::IdJag).await;
         let jag = jag.map_err(|it| jwt_rejected(it.fault, rejected))?;
         let request = IdJagRequest {
-            issued: self.check_claims(&jag.claims, &provider, (&client, key.as_deref()))?,
+            issued: self.check_claims(&jag.claims, &provider, &client, key.as_deref())?,
             server: self.asserted_server(&jag.claims, form)?,
             client,
             jag,
@@ -139,7 +139,8 @@ impl AuthorizationServer {
         &self,
         claims: &Claims,
         provider: &Provider,
-        (client, key): (&TokenClient, Option<&str>),
+        client: &TokenClient,
+        key: Option<&str>,
     ) -> Result<Micros, Rejected> {
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         let is_proven =
@@ -211,7 +212,7 @@ impl AuthorizationServer {
         let jag = &request.jag;
         let server = request.server;
         let account =
-            broker.asserted_account(provider, (&jag.proof.subject, request.issued), &jag.claims);
+            broker.asserted_account(provider, &jag.proof.subject, request.issued, &jag.claims);
         let account = account.map_err(about_user)?;
         let owner = account.known_name.as_ref().or(account.claimed_name.as_ref());
         let owner = owner.cloned().ok_or_else(|| {
@@ -243,7 +244,7 @@ impl AuthorizationServer {
             ));
         }
         let known = groups.as_deref().unwrap_or_default();
-        let servers = broker.allowed(server, (&owner, known));
+        let servers = broker.allowed(server, &owner, known);
         if servers.is_empty() {
             return Err(rejected("no SSO rule gives the user access to this server"));
         }
@@ -283,7 +284,7 @@ impl AuthorizationServer {
         }
         // The next request may reach any node.
         self.probe.wait_until_applied().await;
-        let response = self.access_response((token.expose(), is_bound), server, until);
+        let response = self.access_response(token.expose(), is_bound, server, until);
         Ok(json(StatusCode::OK, &response))
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn render(file: &str, text: &str, finding: &Finding) -> String {
         format!("{gutter}--> {file}:{line}:{column}{place}"),
     ];
     if let Some(Excerpt { line: shown, before, marks }) =
-        excerpt(text, (*line, *column), (*end_line, *end_column))
+        excerpt(text, *line, *column, (*end_line, *end_column))
     {
         lines.push(format!("{gutter} |"));
         lines.push(format!("{line} | {shown}"));
@@ -47,7 +47,7 @@ struct Excerpt {
 }
 
 /// The source line at a position. A span of several lines is underlined to the end of its first.
-fn excerpt(text: &str, (line, column): (u32, u32), end: (u32, u32)) -> Option<Excerpt> {
+fn excerpt(text: &str, line: u32, column: u32, end: (u32, u32)) -> Option<Excerpt> {
     let index = |number: u32| usize::try_from(number).ok()?.checked_sub(1);
     let shown = text.split('\n').nth(index(line)?)?;
     let shown = shown.strip_suffix('\r').unwrap_or(shown);

@@ -37,7 +37,8 @@ impl ScenarioGateway {
             set.kind.normalize(value).ok_or_else(|| format!("expected {}", set.kind.expected()))?;
         let own = self.state.holder_of(&grant).filter(|_| !set.is_shared);
         let values = self.key(own.unwrap_or(SetHolder::Shared)).seal(
-            (&set.name, set.kind),
+            &set.name,
+            set.kind,
             None,
             u32::MAX,
             [&*value],
@@ -60,7 +61,7 @@ impl ScenarioGateway {
         let lookup =
             SetLookup { own: self.key_of(&grant), shared: Some(self.key(SetHolder::Shared)) };
         let mut used = ValueUse::default();
-        ruled.look_up((&self.state, self.now), (grant, &lookup), || Some(digest), &mut used);
+        ruled.look_up(&self.state, self.now, grant, &lookup, || Some(digest), &mut used);
         let kinds = learned_kinds(&self.state, &grant, |name, kinds| {
             kinds.extend(self.policies.get(name).into_iter().flat_map(|it| it.learned_kinds()));
         });

@@ -185,6 +185,6 @@ async fn several_lines_reach_a_variable_and_no_header() {
     let pieces: Vec<String> = used.iter().flat_map(SecretValue::pieces).collect();
     assert_eq!(pieces, ["\"key\": \"one", "two\""]);
     assert!(!format!("{used:?} {secrets:?}").contains("two"));
-    let header = secrets.fill(&template, &grant, (&mut Vec::new(), &mut used)).await;
+    let header = secrets.fill(&template, &grant, &mut Vec::new(), &mut used).await;
     assert!(matches!(header, Err(SecretError::SeveralLines { .. })), "{header:?}");
 }

@@ -147,7 +147,7 @@ impl Children {
         };
         let relays = RelayResources::new(pool.clone(), tasks.clone());
         Self {
-            launcher: Launcher::new(settings, private, (relays, secret_files), tasks.clone()),
+            launcher: Launcher::new(settings, private, relays, secret_files, tasks.clone()),
             line_bytes,
             secrets,
             pool,
@@ -380,9 +380,9 @@ impl Children {
         let by = self.clock.moment().after(OPENS_WITHIN);
         let mut used = Vec::new();
         let headers = events.headers(first, (&self.secrets, grant), &mut used).await?;
-        let target = events.target.filled(&self.secrets, grant, (&mut Vec::new(), &mut used));
+        let target = events.target.filled(&self.secrets, grant, &mut Vec::new(), &mut used);
         let target = target.map_err(NotSent::Secret)?;
-        let opened = events.open((&self.pool, &target), headers, self.line_bytes, self.clock, by);
+        let opened = events.open(&self.pool, &target, headers, self.line_bytes, self.clock, by);
         let opened = opened.await?;
         let (rejections, rejected) = mpsc::channel(1);
         slot.child.input.connect(SseMessageEndpoint {

@@ -114,7 +114,8 @@ impl Launcher {
     pub(super) fn new(
         settings: StdioSettings,
         private: &Path,
-        (relays, secret_files): (RelayResources, Arc<dyn SecretFiles>),
+        relays: RelayResources,
+        secret_files: Arc<dyn SecretFiles>,
         tasks: TaskTracker,
     ) -> Self {
         let private = private.canonicalize().unwrap_or_else(|_| private.to_owned());
@@ -160,7 +161,7 @@ impl Launcher {
         if let Some(package) = stdio.shared_package().filter(|it| !is_on_machine(it)) {
             let folder = self.folders.package(holder.server, &package);
             if let Some(installation) = Installation::begin(&folder)? {
-                self.install((stdio, &package), installation, holder, variables)?;
+                self.install(stdio, &package, installation, holder, variables)?;
             }
             spec.package = Some(folder);
         }
@@ -227,7 +228,8 @@ impl Launcher {
     /// Starts the installer. It continues if the client gives up, so that the next start is quick.
     fn install(
         &self,
-        (stdio, package): (&StdioServer, &PackageCommand),
+        stdio: &StdioServer,
+        package: &PackageCommand,
         installation: Installation,
         holder: ProcessOwner,
         variables: ServerVariables<'_>,

@@ -58,7 +58,7 @@ impl Events {
                 headers.insert(name, value.clone());
             }
         }
-        let added = add_fixed(&mut headers, &self.fixed, secrets, (&mut Vec::new(), used)).await;
+        let added = add_fixed(&mut headers, &self.fixed, secrets, &mut Vec::new(), used).await;
         added.map_err(NotSent::Secret)?;
         Ok(headers)
     }
@@ -66,7 +66,8 @@ impl Events {
     /// Opens a stream. Whatever the error, no message was sent.
     pub(super) async fn open(
         &self,
-        (pool, target): (&Pool, &Target),
+        pool: &Pool,
+        target: &Target,
         mut headers: HeaderMap,
         event_bytes: usize,
         clock: Clock,

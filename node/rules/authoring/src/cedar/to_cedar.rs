@@ -71,7 +71,7 @@ pub(super) fn translate(
         let op = if holds { &*op } else { opposite(&op)? };
         match keys.len() == path.len() {
             true => comparison(&argument, &kind, op, value)?,
-            false => every(&argument, &kind, (op, value), holds)?,
+            false => every(&argument, &kind, op, value, holds)?,
         }
     };
     let text = match holds {
@@ -184,7 +184,8 @@ fn comparison(argument: &str, kind: &CedarType, op: &str, value: Value<'_>) -> O
 fn every(
     argument: &str,
     kind: &CedarType,
-    (op, value): (&str, Value<'_>),
+    op: &str,
+    value: Value<'_>,
     holds: bool,
 ) -> Option<String> {
     let listed = matches!(op, "eq" | "in").then(|| set_of(op, value, kind))??;

@@ -27,7 +27,8 @@ list!(
 /// private unless it comes from the web or the tool's name says that it is public.
 pub(super) fn label(
     tool: &DescribedTool,
-    (name, texts): (&SplitWords, &[SplitWords]),
+    name: &SplitWords,
+    texts: &[SplitWords],
     takes_url: bool,
     found: &mut ClassifiedTool,
 ) {

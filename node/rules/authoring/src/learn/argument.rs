@@ -173,10 +173,11 @@ impl SeenArgument {
 
     fn add_field(
         &mut self,
-        (key, value): (Value<'_>, Value<'_>),
+        field: (Value<'_>, Value<'_>),
         depth: usize,
         room: &mut LearningBudget,
     ) {
+        let (key, value) = field;
         let key = key.as_str().unwrap_or_default();
         if !self.is_cut && !self.fields.contains_key(&*key) {
             let fits =

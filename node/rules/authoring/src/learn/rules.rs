@@ -106,14 +106,14 @@ impl RuleWriter {
             let path = field_path(path, key);
             if spellings.get(&folded(key)) == Some(&1) && path.len() < PATH_BYTES_MAX {
                 let is_mandatory = is_mandatory && field.count == seen.count;
-                self.argument((&path, &snake_case(key)), field, is_mandatory);
+                self.argument(&path, &snake_case(key), field, is_mandatory);
             } else {
                 self.open(&path, "its name is too long, or spelt in several ways");
             }
         }
     }
 
-    fn argument(&mut self, (path, name): (&str, &str), seen: &SeenArgument, is_mandatory: bool) {
+    fn argument(&mut self, path: &str, name: &str, seen: &SeenArgument, is_mandatory: bool) {
         if seen.count == 0 {
             self.open(path, "it was always null");
         } else if seen.objects == seen.count {
@@ -123,7 +123,7 @@ impl RuleWriter {
             }
         } else if seen.arrays == seen.count {
             match &seen.elements {
-                Some(elements) => self.argument((&format!("{path}[*]"), name), elements, false),
+                Some(elements) => self.argument(&format!("{path}[*]"), name, elements, false),
                 None if seen.is_cut => self.open(path, "it has too many fields or levels"),
                 None => self.open(path, "it was always empty"),
             }

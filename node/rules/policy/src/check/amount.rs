@@ -49,7 +49,8 @@ impl<'d> Checker<'d> {
     pub(super) fn amount_condition(
         &mut self,
         condition: Value<'d>,
-        (path, operator): (Option<Path>, Operator),
+        path: Option<Path>,
+        operator: Operator,
         options: [Option<Value<'d>>; 2],
     ) -> Option<Condition> {
         let orders = OPERATORS.iter().find(|(known, _)| *known == operator).map(|it| it.1);

@@ -88,7 +88,8 @@ impl<'d> Checker<'d> {
         })
     }
 
-    fn approver_count(&mut self, (name, value): (&str, Value<'d>)) -> Option<u8> {
+    fn approver_count(&mut self, field: (&str, Value<'d>)) -> Option<u8> {
+        let (name, value) = field;
         let count = number(value).and_then(|count| u8::try_from(count.as_whole()?).ok());
         let fault = match name {
             "people" => "`people` must be a whole number from 1 to 5",

@@ -46,14 +46,14 @@ impl<'d> Checker<'d> {
         let path = path.filter(|_| input.is_none()).and_then(|path| self.path(path));
         let operator = operator.and_then(|operator| self.operator(operator))?;
         if is_amount {
-            return self.amount_condition(value, (path, operator), amount);
+            return self.amount_condition(value, path, operator, amount);
         }
         if let Some(from) = from {
-            let test = self.value_from((value, from), operator)?;
+            let test = self.value_from(value, from, operator)?;
             return Some(Condition { path: path?, operator, test });
         }
         if let Some(input) = input {
-            return self.input_condition((value, input), operator, in_deny_if);
+            return self.input_condition(value, input, operator, in_deny_if);
         }
         if matches!(
             operator,
@@ -68,14 +68,15 @@ impl<'d> Checker<'d> {
             let fault = format!("`{}` can only be used in a `deny_if` rule", operator.name());
             self.or_error(in_deny_if.then_some(()), code::OPERATOR, value, &fault)?;
         }
-        let test = self.predicate((value, operand), operator, path.as_ref());
+        let test = self.predicate(value, operand, operator, path.as_ref());
         Some(Condition { path: path?, operator, test: test? })
     }
 
     /// The test of the condition `value`, whose field `value` is `operand`.
     pub(super) fn predicate(
         &mut self,
-        (value, operand): (Value<'d>, Option<Value<'d>>),
+        value: Value<'d>,
+        operand: Option<Value<'d>>,
         operator: Operator,
         path: Option<&Path>,
     ) -> Option<Predicate> {

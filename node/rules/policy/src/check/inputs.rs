@@ -94,7 +94,8 @@ impl<'d> Checker<'d> {
     /// Validates a condition whose `path` is an input.
     pub(super) fn input_condition(
         &mut self,
-        (condition, path): (Value<'d>, Value<'d>),
+        condition: Value<'d>,
+        path: Value<'d>,
         operator: Operator,
         in_deny_if: bool,
     ) -> Option<Condition> {
@@ -118,7 +119,7 @@ impl<'d> Checker<'d> {
         let (check, is_negated) = if let (Input::TimeOfDay, Some(operand)) = (&input, operand) {
             self.time_of_day(operator, operand)?
         } else {
-            let test = self.predicate((condition, operand), operator, None)?;
+            let test = self.predicate(condition, operand, operator, None)?;
             if let Some(operand) = operand.filter(|_| operator != Operator::Exists) {
                 self.check_input_operand(&input, operator, operand);
             }
@@ -174,7 +175,8 @@ impl<'d> Checker<'d> {
     /// Validates the `value_from` of a condition.
     pub(super) fn value_from(
         &mut self,
-        (condition, from): (Value<'d>, Value<'d>),
+        condition: Value<'d>,
+        from: Value<'d>,
         operator: Operator,
     ) -> Option<Predicate> {
         let input = self.input(from, "`value_from`")?;

@@ -103,7 +103,7 @@ impl State {
         resumes: Option<Handle>,
     ) -> bool {
         let resumed = resumes.and_then(|asks| Some(self.rounds.get(&(*grant, asks))?.call));
-        self.facts_match_after(grant, facts, rule, (resumed, &[]))
+        self.facts_match_after(grant, facts, rule, resumed, &[])
     }
 
     /// As [`Self::facts_match`], for a call of an intent.
@@ -112,7 +112,7 @@ impl State {
             let mut earlier = Vec::from_iter(uses_until(parts, call));
             earlier.pop();
             let resumed = self.round(&parts.asked).map(|round| round.call);
-            self.facts_match_after(&parts.asked.intent.grant, facts, rule, (resumed, &earlier))
+            self.facts_match_after(&parts.asked.intent.grant, facts, rule, resumed, &earlier)
         })
     }
 
@@ -123,7 +123,8 @@ impl State {
         grant: &GrantId,
         facts: &RuleFacts,
         rule: u32,
-        (resumed, earlier): (Option<CallId>, &[&MarkUse]),
+        resumed: Option<CallId>,
+        earlier: &[&MarkUse],
     ) -> bool {
         if let Some(decision) = facts.checks.decision_of(rule) {
             return decision.answer != CheckAnswer::NotAsked

@@ -157,7 +157,7 @@ fn describe_segment(log: &Path, records: &Range<u64>) -> Result<Vec<CatalogBlock
     while index < records.end {
         let window = offset..offset + (BLOCK_BYTES + FRAME_BYTES_MAX) as u64;
         let bytes = read_local(log, records.start, &window)?;
-        let block = describe_block(&bytes, records, (offset, index));
+        let block = describe_block(&bytes, records, offset, index);
         let block = block.ok_or(EvictionError::Local(index))?;
         (offset, index) = (block.bytes.end, block.records.end);
         blocks.push(block);
@@ -169,7 +169,8 @@ fn describe_segment(log: &Path, records: &Range<u64>) -> Result<Vec<CatalogBlock
 fn describe_block(
     bytes: &[u8],
     segment: &Range<u64>,
-    (offset, index): (u64, u64),
+    offset: u64,
+    index: u64,
 ) -> Option<CatalogBlock> {
     let mut length = 0;
     let mut end = index;

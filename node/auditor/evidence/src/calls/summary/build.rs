@@ -142,7 +142,7 @@ impl SummaryBuilder {
             self.requests.push((key, place));
         }
         if kind == RecordKind::Intent {
-            self.intent((call, grant), &fields, place)?;
+            self.intent(call, grant, &fields, place)?;
         } else if kind == RecordKind::Outcome {
             self.outcome(call, &fields, place)?;
         }
@@ -151,7 +151,8 @@ impl SummaryBuilder {
 
     fn intent(
         &mut self,
-        (call, grant): (&str, &str),
+        call: &str,
+        grant: &str,
         fields: &RecordFields<'_>,
         place: RecordPlace,
     ) -> Option<()> {

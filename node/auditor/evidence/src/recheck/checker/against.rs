@@ -104,7 +104,7 @@ impl<'a> PolicyTest<'a> {
         let mut exceeded = Vec::new();
         for charge in &call.effects.charges {
             let Some(limit) = self.rules.policy.limit(charge.limit) else { continue };
-            let counter = self.ledger.charge((call.intent, call.holder), limit, charge.amount);
+            let counter = self.ledger.charge(call.intent, call.holder, limit, charge.amount);
             let gap = call.grant.coverage.gap(limit.scope.name(), call.intent, counter.start);
             if counter.total > limit.max && charge.amount != Some(0) {
                 if limit.asks {
@@ -169,7 +169,8 @@ impl CallChecker<'_> {
     pub(super) fn test_against(
         &mut self,
         test: &mut PolicyTest<'_>,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        index: u64,
+        intent: &CheckedIntent<'_>,
         payload: Option<&PayloadLine>,
     ) {
         let standing = test.draft.standing(intent);
@@ -224,7 +225,7 @@ impl CallChecker<'_> {
         };
         let exceeded = test.charge(&call, &mut found);
         if let Some(permit) = permit {
-            self.test_deferred(test, &call, (permit.deferred(), &exceeded), &mut found);
+            self.test_deferred(test, &call, permit.deferred(), &exceeded, &mut found);
         }
         if policy.filters_results(tool) {
             found.cannot_check(UncheckedReason::ResultRules);
@@ -260,7 +261,7 @@ impl CallChecker<'_> {
                 found.cannot_check(UncheckedReason::Definition);
             }
             (Verdict::Deny(cause), layer) => {
-                evaluate::report_denial((policy, layer), tool, cause, found);
+                evaluate::report_denial(policy, layer, tool, cause, found);
             }
         }
         None
@@ -276,7 +277,7 @@ impl CallChecker<'_> {
         }
         let own = intent.policy.as_ref().and_then(|named| self.evaluator.policy(&named.digest));
         let enforced =
-            own.and_then(|own| stack::recorded(&mut self.evaluator, (call.index, intent), own));
+            own.and_then(|own| stack::recorded(&mut self.evaluator, call.index, intent, own));
         let needed = policy.needed_inputs(call.tool).claims;
         let has_claims = enforced
             .as_ref()
@@ -301,7 +302,8 @@ impl CallChecker<'_> {
         &self,
         test: &PolicyTest<'_>,
         call: &TestedCall<'_>,
-        (rules, exceeded): (&[Deferred], &[u32]),
+        rules: &[Deferred],
+        exceeded: &[u32],
         found: &mut CallFindings,
     ) {
         let policy = &test.rules.policy;
@@ -346,7 +348,7 @@ impl CallChecker<'_> {
             let from = call.grant.coverage.own_from;
             need.may_be_earlier = from > 0 && intent.t < from.saturating_add(REQUEST_LIFE_US);
             need.auditor = Some(test.rules);
-            self.approvals.check((call.index, intent), &need, self.history, found);
+            self.approvals.check(call.index, intent, &need, self.history, found);
         }
     }
 
@@ -424,7 +426,7 @@ fn is_marked(
     rule: &Deferred,
 ) -> Result<bool, UncheckedReason> {
     let (Some(marked), t) = (rule.marked.as_deref(), call.intent.t) else { return Ok(true) };
-    if test.ledger.is_marked(marked, (&call.effects, call.holder), t) {
+    if test.ledger.is_marked(marked, &call.effects, call.holder, t) {
         Ok(true)
     } else if test.ledger.has_unread(&marked.marks, t) {
         Err(UncheckedReason::UnreadCalls)

@@ -24,19 +24,17 @@ impl CallChecker<'_> {
     /// check.
     fn facts_match(
         &self,
-        (index, call): (u64, MarkingCall<'_>),
-        (rule, at): (&Deferred, usize),
+        index: u64,
+        call: MarkingCall<'_>,
+        rule: &Deferred,
+        at: usize,
         found: &mut CallFindings,
     ) -> bool {
         if let Some(question) = &rule.check {
             let recorded = call.intent.checks.get(at).filter(|(name, _)| **name == *question.check);
             let decision = recorded.map(|(_, decision)| &**decision);
-            return check_decisions::passed(
-                (self.history, index),
-                &question.check,
-                decision,
-                found,
-            ) == Some(false);
+            return check_decisions::passed(self.history, index, &question.check, decision, found)
+                == Some(false);
         }
         let is_marked =
             rule.marked.as_deref().map_or(Ok(true), |test| self.marks.is_marked(call, test));
@@ -47,12 +45,14 @@ impl CallChecker<'_> {
     /// `exceeded` has the rows of the limits that the call exceeded.
     pub(super) fn deferred<'p>(
         &self,
-        (index, intent): (u64, &CheckedIntent<'_>),
+        call: (u64, &CheckedIntent<'_>),
         policy: &'p PolicyStack,
         grant: &GrantAtIndex<'_>,
-        (rules, exceeded): (&[Deferred], &[u32]),
+        rules: &[Deferred],
+        exceeded: &[u32],
         found: &mut CallFindings,
     ) -> Option<ApprovalNeed<'p>> {
+        let (index, intent) = call;
         rules.first()?;
         let account = account_of(intent.owner.as_deref(), intent.token_holder());
         let from = if intent.is_own_owner() {
@@ -71,7 +71,7 @@ impl CallChecker<'_> {
             let mut seen = rule.seen.iter();
             let has_seen =
                 seen.all(|(label, least)| self.labels.total(&account, label, intent.t) >= *least);
-            if has_seen && !self.facts_match((index, call), (rule, at), found) {
+            if has_seen && !self.facts_match(index, call, rule, at, found) {
                 continue;
             }
             let name = policy.name_of_rule(rule.rule);

@@ -8,9 +8,10 @@ use crate::recheck::report::{CallFindings, UncheckedReason, ViolationKind};
 pub(super) fn check_grant(
     intent: &CheckedIntent<'_>,
     grant: &ObjectFields,
-    (start, end): (u64, u64),
+    validity: (u64, u64),
     found: &mut CallFindings,
 ) {
+    let (start, end) = validity;
     let policy = intent.policy.as_ref().map(|policy| &*policy.name);
     let fault = if grant.get("status") != Some("active") {
         "the grant was revoked"

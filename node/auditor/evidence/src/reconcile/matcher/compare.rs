@@ -43,8 +43,8 @@ fn are_equal(
 ) -> Result<bool, String> {
     let of_cell = |why| format!("`{}` is `{}`, and {why}", pair.column, cell.text);
     let of_value = |why| format!("`{}` is `{}`, and {why}", pair.field.path, value.text);
-    let booked = options.normal_form((pair, false), cell).map_err(of_cell)?;
-    let called = options.normal_form((pair, false), value).map_err(of_value)?;
+    let booked = options.normal_form(pair, false, cell).map_err(of_cell)?;
+    let called = options.normal_form(pair, false, value).map_err(of_value)?;
     if booked == called || pair.kind.is_some() {
         return Ok(booked == called);
     }

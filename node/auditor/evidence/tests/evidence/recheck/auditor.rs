@@ -69,8 +69,9 @@ fn facts_count_only_where_the_log_or_the_auditor_proves_them() {
         ))
         .unwrap();
         rules.supply(facts).unwrap();
-        let test = (&rules, &Population::default());
-        let paper = recheck_against(to_test(&[&export], &key), test, &mut |_| {});
+
+        let paper =
+            recheck_against(to_test(&[&export], &key), &rules, &Population::default(), &mut |_| {});
         assert_eq!(totals(&paper.unwrap()), expected, "{tools} {facts}");
     }
 }
@@ -87,7 +88,7 @@ fn tested(
         "marks": {{"changed": {{"kinds": ["text"], "expires": "1d"}}}}}}"#
     ));
     let key = read_identities(&s.folder.path().join("key")).unwrap();
-    recheck_against(to_test(exports, &key), (&rules.unwrap(), population), &mut |_| {})
+    recheck_against(to_test(exports, &key), &rules.unwrap(), population, &mut |_| {})
 }
 
 fn cap(tool: &str, path: &str) -> String {

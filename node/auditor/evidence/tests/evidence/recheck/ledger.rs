@@ -22,8 +22,10 @@ fn reconciler(mut s: Scenario, mapping: &Value) -> impl Fn(&[u8]) -> String + us
             Ok(rows) => rows,
             Err(error) => return error,
         };
-        let test = (rows, &Population::default());
-        let mut paper = reconcile(to_test(&[&export], &key), test, &mut |_| {}).unwrap();
+
+        let mut paper =
+            reconcile(to_test(&[&export], &key), rows, &Population::default(), &mut |_| {})
+                .unwrap();
         assert!(paper.accountings().all(|(_, all)| all.equation().contains('=')), "{paper:?}");
         paper.totals.retain(|kind, _| kind.name != "skipped_row");
         totals(&paper)

@@ -203,7 +203,8 @@ pub(crate) fn test_policy(dir: &Path) -> (WorkingPaper, Planted) {
     let (rules, mut found) = (AuditorPolicy::new(AUDITOR).expect("it is valid"), Planted::new());
     let paper = recheck_against(
         to_test(&[&dir.join("export")], &key),
-        (&rules, &Population::default()),
+        &rules,
+        &Population::default(),
         &mut |event| note(&mut found, &event),
     );
     (paper.expect("the export is readable"), found)
@@ -217,7 +218,8 @@ pub(crate) fn reconcile_ledger(dir: &Path) -> (WorkingPaper, Planted) {
         (LedgerRows::read(text, &options).expect("it is valid"), Planted::new());
     let paper = reconcile(
         to_test(&[&dir.join("export")], &key),
-        (rows, &Population::default()),
+        rows,
+        &Population::default(),
         &mut |event| note(&mut found, &event),
     );
     (paper.expect("the export is readable"), found)

@@ -283,10 +283,10 @@ impl Accounts {
         };
         let options = LedgerMapping::read(&self.mapping().to_string()).unwrap().options;
         let rows = LedgerRows::read(self.file(), &options).unwrap();
-        let of_ledger = reconcile(to_test(&[export], key), (rows, &payments), &mut |_| {});
+        let of_ledger = reconcile(to_test(&[export], key), rows, &payments, &mut |_| {});
         let tools = if self.reports_only_payments { payments.tools.clone() } else { Vec::new() };
         let population = Population { tools, ..payments };
-        let of_rule = recheck_against(to_test(&[export], key), (rule, &population), &mut |_| {});
+        let of_rule = recheck_against(to_test(&[export], key), rule, &population, &mut |_| {});
         [of_ledger.unwrap(), of_rule.unwrap()]
     }
 }

@@ -120,14 +120,15 @@ impl CallDecision {
     /// rules, so that it uses its approval up, or stays rejected.
     pub fn take_decisions(
         &mut self,
-        (state, grant): (&State, GrantId),
+        state: &State,
+        grant: GrantId,
         digest: impl FnOnce() -> Option<[u8; 32]>,
         responses: Vec<CheckResponse>,
     ) {
         let Some((facts, controls)) = self.facts.as_mut().zip(self.controls.as_mut()) else {
             return;
         };
-        let decided = decided_request((state, state.now()), grant, digest);
+        let decided = decided_request(state, state.now(), grant, digest);
         for (decision, response) in facts.found.checks.decisions.iter_mut().zip(responses) {
             response.add_reason_to(&mut facts.reasons);
             let rule = decision.rule;

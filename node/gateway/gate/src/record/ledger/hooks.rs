@@ -37,7 +37,8 @@ impl Ledger {
     pub(crate) async fn workspace<'c>(
         &self,
         grant: &Grant,
-        (session, cwd): (&str, &'c str),
+        session: &str,
+        cwd: &'c str,
         secret: &[u8; 32],
     ) -> Result<Option<&'c str>, Refusal> {
         let key =
@@ -91,8 +92,10 @@ impl Ledger {
         &self,
         grant: &Grant,
         key: HookKey,
-        (policy, tool): (Option<&PolicyStack>, &str),
-        (status, result): (Status, &str),
+        policy: Option<&PolicyStack>,
+        tool: &str,
+        status: Status,
+        result: &str,
     ) -> Result<(), Refusal> {
         let mut labels = Labels::new();
         let bytes = result.len() as u64;

@@ -18,11 +18,14 @@ use crate::record::uncaptured::why_missing;
 /// The intent for a cluster of this version, and why any of its payloads are missing. The three
 /// lists have an item for each call.
 pub(super) fn command(
-    (version, mut sender): (u16, SenderEvidence),
+    known: (u16, SenderEvidence),
     grant: &Grant,
-    (calls, committers, wanted): (&[&Call], &[Option<Committer>], Vec<WantedEvidence>),
+    calls: &[&Call],
+    committers: &[Option<Committer>],
+    wanted: Vec<WantedEvidence>,
     decided: BatchDecision,
 ) -> (Command, Vec<NotCaptured>) {
+    let (version, mut sender) = known;
     let policy = decided.policy();
     let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());
     let mut fields = Vec::new();
@@ -58,8 +61,8 @@ pub(super) fn command(
         if let Some(context) = call.context().filter(|_| version >= CLIENT_VIEWS) {
             fields.push(IntentField::Context(call.id(), context));
         }
-        let decision = (ruled.definition, ruled.into_decision());
-        elements.push(call.element(decision, evidence.commitments));
+
+        elements.push(call.element(ruled.definition, ruled.into_decision(), evidence.commitments));
     }
     fields.extend(decided.auto_locks.into_iter().map(IntentField::AutoLock));
     fields.extend(decided.shadows.into_iter().map(IntentField::Shadow));

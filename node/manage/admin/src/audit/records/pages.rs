@@ -45,7 +45,7 @@ pub(crate) async fn page(
     let turn = open.turn().await;
     let page = respond::blocking(move || {
         let _held = (open, turn);
-        let page = read(&context.audit_log.whole_log(), &filter, (held, size), limit);
+        let page = read(&context.audit_log.whole_log(), &filter, held, size, limit);
         page.inspect_err(|error| context.audit_log.damage.note(error))
     });
     respond::object(
@@ -77,7 +77,8 @@ fn index_at(log: &LogFolder, time: u64) -> io::Result<Option<u64>> {
 fn read(
     log: &LogFolder,
     filter: &Filter,
-    (held, size): (u64, u64),
+    held: u64,
+    size: u64,
     limit: usize,
 ) -> io::Result<RecordPage> {
     let asked = &filter.asked;

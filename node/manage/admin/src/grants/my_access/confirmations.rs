@@ -96,10 +96,10 @@ pub(super) async fn decide(
     let (user, request) = find_selected(&context, &visitor, &selected).await?;
     let binding = format!("{} {} {choice:?}", hex(&visitor.session.0), selected.call);
     let needs_fresh = needs_fresh(&request, choice);
-    let Some(proof) = proof(&context, &visitor, (&binding, code), needs_fresh).await? else {
+    let Some(proof) = proof(&context, &visitor, &binding, code, needs_fresh).await? else {
         return Ok(Extension(Reauthentication { user, binding }).into_response());
     };
-    let decided = commit(&context, (user, proof), request, choice).await?;
+    let decided = commit(&context, user, proof, request, choice).await?;
     respond::object(StatusCode::OK, &decided, None)
 }
 
@@ -129,12 +129,12 @@ pub(super) async fn decide_all(
     let selection = hex(&tollbook_audit::sha256(&[&selection]));
     let binding = format!("{} {selection} {choice:?}", hex(&visitor.session.0));
     let needs_fresh = found.iter().any(|(_, request)| needs_fresh(request, choice));
-    let Some(proof) = proof(&context, &visitor, (&binding, code), needs_fresh).await? else {
+    let Some(proof) = proof(&context, &visitor, &binding, code, needs_fresh).await? else {
         return Ok(Extension(Reauthentication { user, binding }).into_response());
     };
     for (user, request) in found {
         let id = request.id.clone();
-        match commit(&context, (user, proof), request, choice).await {
+        match commit(&context, user, proof, request, choice).await {
             Ok(decided) => result.decided.push(decided),
             Err(error) => result.failed.push((id, error.to_string())),
         }
@@ -162,7 +162,8 @@ fn needs_fresh(request: &ApprovalRequest, choice: OwnerChoice) -> bool {
 async fn proof(
     context: &AdminContext,
     visitor: &MyAccessCaller,
-    (binding, code): (&str, Option<String>),
+    binding: &str,
+    code: Option<String>,
     needs_fresh: bool,
 ) -> Result<Option<OwnerProof>, AdminApiError> {
     let Some(code) = code else {
@@ -178,7 +179,8 @@ async fn proof(
 
 async fn commit(
     context: &AdminContext,
-    (user, proof): (String, OwnerProof),
+    user: String,
+    proof: OwnerProof,
     request: ApprovalRequest,
     choice: OwnerChoice,
 ) -> Result<AskedCall, AdminApiError> {

@@ -87,7 +87,7 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
     let key = DataKey::generate(1)?;
     let recovery = Token::generate(TokenClass::Recovery).map_err(|_| VaultError::Random)?;
     let wrapped = by(seal_key).wrap(&vault, &key)?;
-    let put = key_put(ACTOR.to_owned(), (vault, &key, wrapped), &recovery, false)?;
+    let put = key_put(ACTOR.to_owned(), vault, &key, wrapped, &recovery, false)?;
     let mut commands = vec![Command::Vault(VaultCommand::KeyPut(put))];
     for one in all {
         let credential = CredentialId(new_id()?.0);

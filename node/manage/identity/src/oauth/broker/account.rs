@@ -121,7 +121,7 @@ impl TokenBroker {
         if !is_rechecked {
             ends = ends.min(after(created, UNASKED_FOR));
         }
-        let servers = self.allowed(server, (owner, &groups));
+        let servers = self.allowed(server, owner, &groups);
         let policy = servers.iter().find(|(id, _)| *id == server);
         Ok(match servers.first() {
             None => Err(SignInEnd::Denied),
@@ -143,7 +143,8 @@ impl TokenBroker {
     pub(crate) fn allowed(
         &self,
         server: ServerId,
-        (owner, groups): (&str, &[String]),
+        owner: &str,
+        groups: &[String],
     ) -> Vec<(ServerId, String)> {
         let state = self.store.replica.copy();
         let standing = state.standing_access(owner, groups).into_iter();

@@ -42,8 +42,9 @@ pub(super) fn read_rates(text: &str) -> Option<(f64, f64)> {
 pub(super) fn read_length(
     name: &'static str,
     text: &str,
-    (least, most): (Duration, Duration),
+    range: (Duration, Duration),
 ) -> Result<Duration, Failure> {
+    let (least, most) = range;
     let length = units::read_duration(text);
     let length = length.filter(|length| (least..=most).contains(length));
     length.ok_or_else(|| argument(name, text, "a duration, such as `30s`, `5m` or `2h`"))

@@ -196,7 +196,8 @@ fn call(root: Value<'_>) -> Value<'_> {
 
 /// Whether a field looks like misnamed arguments. Evaluating the call without them would give a
 /// plausible but wrong result.
-fn could_be_arguments((key, value): (Value<'_>, Value<'_>)) -> bool {
+fn could_be_arguments(field: (Value<'_>, Value<'_>)) -> bool {
+    let (key, value) = field;
     let name = key.as_str().unwrap_or_default().to_ascii_lowercase();
     let names = ["args", "argument", "arguments", "input", "parameters", "params"];
     names.iter().any(|one| name.trim().ends_with(one))

@@ -176,8 +176,9 @@ fn run_file(
         Ok(trial) => trial,
         Err(why) => {
             let help = "`policy` is a path relative to this test file".to_owned();
-            let what = ("TB-TEST-POLICY", why, Some(help));
-            let mut found = cases::finding(&text, None, policy_at, what);
+
+            let mut found =
+                cases::finding(&text, None, policy_at, "TB-TEST-POLICY", why, Some(help));
             found.pointer.push_str("/policy");
             tell(&[found]);
             return Ok(None);

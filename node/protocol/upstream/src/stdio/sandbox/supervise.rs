@@ -59,8 +59,9 @@ pub(super) fn supervise(
 async fn look_after(
     executable: Pid,
     node: Option<Pid>,
-    (memory_max, own): (usize, &Path),
+    limits: (usize, &Path),
 ) -> Result<u8, LimitExceeded> {
+    let (memory_max, own) = limits;
     let mut told = signal(SignalKind::terminate())?;
     let mut children = signal(SignalKind::child())?;
     let mut looks = tokio::time::interval(USAGE_CHECK_EVERY);

@@ -52,7 +52,8 @@ struct LintedTool<'d> {
 }
 
 impl<'d> LintedTool<'d> {
-    fn of((name, value): (Value<'d>, Value<'d>), tool: &'d ToolRules) -> Self {
+    fn of(field: (Value<'d>, Value<'d>), tool: &'d ToolRules) -> Self {
+        let (name, value) = field;
         let (deferred, deny_if) = placed(value, "deny_if", &tool.deny_if)
             .into_iter()
             .partition(|rule| rule.read.is_deferred());

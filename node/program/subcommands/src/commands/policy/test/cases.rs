@@ -65,7 +65,9 @@ pub(super) fn finding(
     text: &str,
     root: Option<Value<'_>>,
     at: usize,
-    (code, message, help): (&str, String, Option<String>),
+    code: &str,
+    message: String,
+    help: Option<String>,
 ) -> Finding {
     let (line, column) = line_and_column(text, at);
     let length = token_length(text.get(at..).unwrap_or_default());
@@ -117,8 +119,7 @@ pub(super) fn read(
         ..ProfileLimits::CALL
     };
     let json = parse(text.to_owned(), &limits).map_err(|error| {
-        let what = ("TB-TEST-JSON", error.to_string(), None);
-        vec![finding(text, None, error.at, what)]
+        vec![finding(text, None, error.at, "TB-TEST-JSON", error.to_string(), None)]
     })?;
     let mut reader =
         CaseReader { json: &json, folder, coverage, guardrails: Vec::new(), found: Vec::new() };
@@ -148,8 +149,8 @@ impl<'d> CaseReader<'d> {
         if self.found.len() < FINDINGS_MAX {
             let text = self.json.text();
             let root = Some(self.json.root());
-            let what = (code, message, help);
-            self.found.push(finding(text, root, value.offset(), what));
+
+            self.found.push(finding(text, root, value.offset(), code, message, help));
         }
     }
 
