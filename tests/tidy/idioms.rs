@@ -1,13 +1,10 @@
-//! Checks two habits that the compiler allows: values packed into tuples only to save lines, and
-//! reading a stored command's variants outside the catalog of changes.
+//! Checks habits that the compiler allows: values packed into tuples only to save lines, conditions
+//! written as combinators, and reading a stored command's variants outside the catalog of changes.
 
 use proc_macro2::{Delimiter, TokenTree};
 
 use crate::tokens::{self, is_mark, is_word};
 use crate::tree::{self, File};
-
-/// The packed tuples that remain. The number may only fall.
-const PACKED_TUPLES: usize = 1394;
 
 /// The files that may match on a `Command`. The simulator checks the state machine from outside,
 /// and the first two have another type of the same name.
@@ -30,13 +27,13 @@ fn is_tuple(token: Option<&TokenTree>) -> bool {
             && group.stream().into_iter().any(|inner| is_mark(Some(&inner), ',')))
 }
 
-/// Counts `let (a, b) = (x, y);`, and parameters of the form `(a, b): (A, B)`.
-fn packed_tuples(tokens: &[TokenTree]) -> usize {
-    let mut count = 0;
+/// The lines that have `let (a, b) = (x, y);`, or a parameter of the form `(a, b): (A, B)`.
+fn packed_tuples(tokens: &[TokenTree]) -> Vec<usize> {
+    let mut lines = Vec::new();
     let mut is_in_closure_head = false;
     for (at, token) in tokens.iter().enumerate() {
         if let TokenTree::Group(group) = token {
-            count += packed_tuples(&Vec::from_iter(group.stream()));
+            lines.extend(packed_tuples(&Vec::from_iter(group.stream())));
         }
         // A closure has no choice if it is called with a tuple.
         is_in_closure_head ^= is_mark(Some(token), '|');
@@ -46,21 +43,62 @@ fn packed_tuples(tokens: &[TokenTree]) -> usize {
         } else {
             is_mark(tokens.get(at + 1), ':') && !is_in_closure_head
         };
-        count += usize::from(is_packed && is_tuple(Some(token)) && is_tuple(tokens.get(at + 2)));
+        if is_packed && is_tuple(Some(token)) && is_tuple(tokens.get(at + 2)) {
+            lines.push(tokens::line(token));
+        }
     }
-    count
+    lines
+}
+
+/// The lines that have `.filter(|_| …)`, or `.then_some(())` before `?` or another method.
+fn combinator_guards(tokens: &[TokenTree]) -> Vec<usize> {
+    let mut lines = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let TokenTree::Group(group) = token else { continue };
+        lines.extend(combinator_guards(&Vec::from_iter(group.stream())));
+        let method = at.checked_sub(1).and_then(|before| tokens.get(before));
+        let arguments = || group.stream().to_string().replace(' ', "");
+        let next = tokens.get(at + 1);
+        let is_filter = is_word(method, "filter") && arguments().starts_with("|_|");
+        let is_unit = is_word(method, "then_some") && arguments() == "()";
+        if is_filter || (is_unit && (is_mark(next, '?') || is_mark(next, '.'))) {
+            lines.push(tokens::line(token));
+        }
+    }
+    lines
+}
+
+fn forbid(find: fn(&[TokenTree]) -> Vec<usize>, advice: &str) {
+    let mut findings = Vec::new();
+    for file in without_tests() {
+        let (path, _) = &file;
+        for line in find(&tokens::shipped(&file)) {
+            findings.push(format!("{path}:{line}: {advice}"));
+        }
+    }
+    tree::none(&findings);
 }
 
 #[test]
-fn the_number_of_packed_tuples_only_falls() {
-    let files = without_tests();
-    let count: usize = files.iter().map(|file| packed_tuples(&tokens::shipped(file))).sum();
-    assert!(
-        count <= PACKED_TUPLES,
-        "there are {count} packed tuples, up from {PACKED_TUPLES}; write one `let` for each value, \
-         and separate parameters or a named struct"
-    );
-    assert_eq!(count, PACKED_TUPLES, "lower `PACKED_TUPLES`, so that the gain is kept");
+fn no_values_are_packed_into_a_tuple() {
+    forbid(packed_tuples, "write one `let` for each value, and separate parameters or a struct");
+}
+
+#[test]
+fn no_condition_is_written_as_a_combinator() {
+    forbid(combinator_guards, "write this condition with `if` or a guard of `match`");
+}
+
+#[test]
+fn guards_are_told_from_other_combinators() {
+    for (source, count) in [
+        ("let a = b.filter(|_| is_on);", 1),
+        ("is_on.then_some(())?; is_on.then_some(()).ok_or(Fault)", 2),
+        ("b.filter(|b| b.is_on()); is_on.then_some(b)?; is_on.then_some(())", 0),
+    ] {
+        let tokens = tokens::shipped(&("a.rs".to_owned(), source.to_owned()));
+        assert_eq!(combinator_guards(&tokens).len(), count, "{source}");
+    }
 }
 
 #[test]
@@ -72,7 +110,7 @@ fn packed_tuples_are_told_from_other_tuples() {
         ("fn f() { let sum = |(a, b): (u8, u8)| a + b; }", 0),
     ] {
         let tokens = tokens::shipped(&("a.rs".to_owned(), source.to_owned()));
-        assert_eq!(packed_tuples(&tokens), count, "{source}");
+        assert_eq!(packed_tuples(&tokens).len(), count, "{source}");
     }
 }
 

@@ -125,10 +125,12 @@ fn scans(file: &File) -> usize {
     for receiver in receivers {
         patterns.extend(METHODS.split(' ').map(|method| format!("{receiver}.{method}()")));
     }
-    for table in TABLES.split(' ').filter(|_| is_in_state) {
-        for group in GROUPS.split(' ') {
-            let readers = ["iter", "keys", "values", "change_where"];
-            patterns.extend(readers.map(|reader| format!("{group}.{table}.{reader}(")));
+    if is_in_state {
+        for table in TABLES.split(' ') {
+            for group in GROUPS.split(' ') {
+                let readers = ["iter", "keys", "values", "change_where"];
+                patterns.extend(readers.map(|reader| format!("{group}.{table}.{reader}(")));
+            }
         }
     }
     patterns.iter().map(|pattern| code.matches(pattern).count()).sum()

@@ -230,7 +230,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("ns of CPU for each byte; the bar is logarithmic");
     println!("{:20}{:>10}{:>10}{:>10}", "", "estimate", "4 MB", "16 KB");
     for (tool, shape) in &mut shapes {
-        if let Some(fragments) = fragments.get(tool).filter(|_| searches) {
+        if let Some(fragments) = fragments.get(tool)
+            && searches
+        {
             rules.search(tool, shape, fragments);
         }
         let small = rules.cost(tool, shape, SMALL_BYTES, 5);

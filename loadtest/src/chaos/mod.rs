@@ -86,8 +86,10 @@ pub(crate) fn run(chaos: &Chaos) -> Result<ExitCode, HarnessError> {
     let outcome = play(chaos, limit, home.path(), &disks);
     let again = format!("chaos --seed {} --seconds {} --limit {limit}", chaos.seed, chaos.seconds);
     let failed = outcome.as_ref().map_or(true, |broken| !broken.is_empty());
-    for disk in disks.into_iter().filter(|_| failed) {
-        disk.keep()?;
+    if failed {
+        for disk in disks.into_iter() {
+            disk.keep()?;
+        }
     }
     Ok(conclude(home, outcome, &again))
 }
@@ -128,8 +130,10 @@ fn play(
     witness.note_arguments();
     let ports = Ports::free()?;
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), chaos.seed)?;
-    for place in (0..NODES).filter(|_| clock::can_be_set()) {
-        clock::set(&nodes::dir(home, place), 0)?;
+    if clock::can_be_set() {
+        for place in (0..NODES) {
+            clock::set(&nodes::dir(home, place), 0)?;
+        }
     }
     let nodes = nodes::start(home, &ports, &executable()?, |node| proxy.advertised(node))?;
     let holders = set_up(&nodes, home, &witness, limit)?;

@@ -12,9 +12,12 @@ pub(crate) fn can_be_set() -> bool {
 
 /// The environment for the node in `dir`. Empty if its clock was never set.
 pub(crate) fn environment(dir: &Path) -> Vec<(&'static str, PathBuf)> {
-    let Some(library) = library().filter(|_| file(dir).exists()) else {
+    let Some(library) = library() else {
         return Vec::new();
     };
+    if !file(dir).exists() {
+        return Vec::new();
+    }
     vec![
         ("LD_PRELOAD", library),
         ("FAKETIME_TIMESTAMP_FILE", file(dir)),

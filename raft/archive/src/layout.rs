@@ -84,5 +84,5 @@ pub(crate) fn record_of(key: &str) -> Option<u64> {
 pub(crate) fn number(name: &str, suffix: &str) -> Option<u64> {
     let digits = name.strip_suffix(suffix)?;
     let is_number = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|_| is_number)
+    if is_number { digits.parse().ok() } else { None }
 }

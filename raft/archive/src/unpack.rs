@@ -176,9 +176,9 @@ impl Unpacking<'_> {
         let mut first_record = if is_recent { 0 } else { self.all_records(tell)? };
         let rows = self.newest_rows(tell)?;
         if is_recent {
-            first_record = match self.tree_before.as_ref().filter(|_| rows.is_some()) {
-                Some(tree) => tree.size(),
-                None => self.all_records(tell)?,
+            first_record = match self.tree_before.as_ref() {
+                Some(tree) if rows.is_some() => tree.size(),
+                _ => self.all_records(tell)?,
             };
         }
         let mut unpacked = Unpacked { first_record, ..Unpacked::default() };

@@ -192,7 +192,8 @@ impl ImageDecoder {
         if *self.pending != self.check.finalize().to_be_bytes() {
             return Err(StoredBytesError::Damaged);
         }
-        self.mark.filter(|_| self.rows_left == 0).ok_or(StoredBytesError::Malformed)
+        let mark = if self.rows_left == 0 { self.mark } else { None };
+        mark.ok_or(StoredBytesError::Malformed)
     }
 }
 

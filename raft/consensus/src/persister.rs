@@ -50,7 +50,8 @@ impl<E: Engine> Persister<E> {
 
     fn keep(&self, done: &PersistRequests, wanted: &PersistRequests) -> std::io::Result<()> {
         self.fatal.check()?;
-        let new_seal = wanted.seal.as_ref().filter(|_| wanted.seal_index() != done.seal_index());
+        let new_seal =
+            if wanted.seal_index() == done.seal_index() { None } else { wanted.seal.as_ref() };
         if wanted.flushes != done.flushes {
             self.flush()?;
         } else if planted::is(Bug::SignUnsynced) {

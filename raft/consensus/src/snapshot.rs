@@ -236,7 +236,8 @@ impl SnapshotStager {
     pub(crate) fn finish(self) -> Result<StagedSnapshot, StageError> {
         let mark = self.decoder.finish()?;
         let state = self.loader.finish()?;
-        let writer = self.writer.filter(|_| is_at(&state, &mark)).ok_or(StageError::Unfit)?;
+        let writer = if is_at(&state, &mark) { self.writer } else { None };
+        let writer = writer.ok_or(StageError::Unfit)?;
         Ok(StagedSnapshot { mark, state, ticket: writer.finish()? })
     }
 }

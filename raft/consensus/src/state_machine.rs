@@ -313,9 +313,12 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let Some(mark) = self.mark.as_ref().filter(|_| self.snapshot) else {
+        let Some(mark) = self.mark.as_ref() else {
             return Ok(None);
         };
+        if !self.snapshot {
+            return Ok(None);
+        }
         let StateMachineOutputs { away, fatal, held, .. } = &self.outlets;
         let hold = held.behind(mark.applied.index);
         let (copy, copied) = StateCopy::begin(&self.engine, away, fatal, hold).await?;

@@ -59,7 +59,10 @@ impl Waiters {
     /// The batch with this ID as it was proposed, if it is this boot's and still has waiters.
     pub(crate) fn take_proposed(&self, place: BatchId) -> Option<Batch> {
         let mut batches = self.batches.lock();
-        let pending = batches.get_mut(&place.sequence).filter(|_| self.is_ours(place))?;
+        let pending = batches.get_mut(&place.sequence)?;
+        if !self.is_ours(place) {
+            return None;
+        }
         Some(Batch { place, commands: pending.commands.take()? })
     }
 

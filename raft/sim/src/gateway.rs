@@ -124,7 +124,9 @@ impl Gateway {
         if self.numbers.has_marks && clients > 0 {
             tasks.push(on.spawn(self.clone().pay(rng.fork())));
         }
-        if let Some(numbers) = self.numbers.parts.clone().filter(|_| clients > 0) {
+        if let Some(numbers) = self.numbers.parts.clone()
+            && clients > 0
+        {
             tasks.push(on.spawn(self.clone().change_parts(numbers, rng.fork())));
         }
         tasks.iter().map(JoinHandle::abort_handle).collect()
@@ -137,7 +139,8 @@ impl Gateway {
     ) -> Option<Result<CommandResult, CommitError>> {
         let ticket = self.history.ask(self.node, command, self.trace.now_us());
         let captures = self.cluster.read(State::version) >= PAYLOADS;
-        let (captured, calls) = with_payloads(command).filter(|_| captures).unzip();
+        let (captured, calls) =
+            if captures { with_payloads(command).unzip() } else { (None, None) };
         self.history.lock().captured.extend(calls.into_iter().flatten());
         let proposed = captured.as_ref().unwrap_or(command);
         let result = timeout(CLIENT_WAITS_FOR, self.cluster.commit(proposed)).await.ok();

@@ -96,7 +96,8 @@ impl Plan {
         let drawn = if rng.chance(250) { 5 } else { 3 };
         let allowed = |fault| setting.faults.contains(&fault);
         // Each run leaves some kinds out, so that one does not hide another.
-        let faults: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.chance(700)).collect();
+        let mut faults = Vec::from(Fault::ALL);
+        faults.retain(|_| rng.chance(700));
         let network = faults.contains(&Fault::Network) && allowed(Fault::Network);
         let clocks = faults.contains(&Fault::Clocks) && allowed(Fault::Clocks);
         let weather = NetworkConditions {

@@ -140,7 +140,7 @@ impl State {
             self.day_keys.remove(key);
             entry.touch(Row::DayKey(key.0, key.1));
         }
-        let upto = keys.last().filter(|_| keys.len() == limits::FORGET_ROWS);
+        let upto = if keys.len() == limits::FORGET_ROWS { keys.last() } else { None };
         self.sweep = upto.map(|upto| DayKeySweep { day, upto: Some(*upto) });
         if self.sweep.is_none() {
             self.forget_pruned_users(entry, day);

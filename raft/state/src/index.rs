@@ -55,7 +55,7 @@ impl<Id: Ord + Clone> NameIndex<Id> {
         let hash = hash_of(name);
         // `None` sorts before every ID.
         let later = self.0.range((hash, None)..);
-        later.map_while(move |(found, id)| id.as_ref().filter(|_| *found == hash))
+        later.map_while(move |(found, id)| if *found == hash { id.as_ref() } else { None })
     }
 }
 

@@ -356,32 +356,36 @@ impl State {
             commands.push(KnownCommand::KeyPut(holder, key));
             commands
                 .push(KnownCommand::SuppliedRestore(holder, self.known.supplied(holder).collect()));
-            for (set, values) in self.sets_of(holder).filter(|_| keeps(holder)) {
-                let mut values = Vec::from_iter(values.iter());
-                values.sort_by_key(|(_, value)| value.added);
-                let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
-                commands.extend(
-                    groups.flat_map(|group| group.chunks(limits::VALUES_PUT)).filter_map(|group| {
-                        let (_, first) = group.first()?;
-                        let values = SealedValues {
-                            holder,
-                            key: key.id,
-                            set: set.clone(),
-                            kind: first.kind.clone(),
-                            until: first.until,
-                            max: u32::MAX,
-                            values: group
-                                .iter()
-                                .map(|(hash, it)| (**hash, it.sealed.clone()))
-                                .collect(),
-                        };
-                        Some(KnownCommand::Add {
-                            actor: actor.into(),
-                            source: first.source,
-                            values,
-                        })
-                    }),
-                );
+            if keeps(holder) {
+                for (set, values) in self.sets_of(holder) {
+                    let mut values = Vec::from_iter(values.iter());
+                    values.sort_by_key(|(_, value)| value.added);
+                    let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
+                    commands.extend(
+                        groups.flat_map(|group| group.chunks(limits::VALUES_PUT)).filter_map(
+                            |group| {
+                                let (_, first) = group.first()?;
+                                let values = SealedValues {
+                                    holder,
+                                    key: key.id,
+                                    set: set.clone(),
+                                    kind: first.kind.clone(),
+                                    until: first.until,
+                                    max: u32::MAX,
+                                    values: group
+                                        .iter()
+                                        .map(|(hash, it)| (**hash, it.sealed.clone()))
+                                        .collect(),
+                                };
+                                Some(KnownCommand::Add {
+                                    actor: actor.into(),
+                                    source: first.source,
+                                    values,
+                                })
+                            },
+                        ),
+                    );
+                }
             }
         }
         commands.into_iter().map(Command::from).collect()

@@ -134,7 +134,7 @@ impl State {
     /// Whether anyone who has had this name has left a mark that bars them from approving.
     pub(crate) fn is_barred(&self, user: &str, request: &ApprovalRequest) -> bool {
         // Otherwise a call's first round would void its owner's confirmation.
-        let own = request.used_by().filter(|_| self.version() >= RELEASE_1_2);
+        let own = if self.version() >= RELEASE_1_2 { request.used_by() } else { None };
         request.barred.iter().any(|hash| {
             let mut holders =
                 self.users_ever_named(user).into_iter().map(|it| SetHolder::User(it.id));

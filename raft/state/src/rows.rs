@@ -248,13 +248,13 @@ impl Credential {
     /// The generation of the payload secret, if this credential holds one.
     #[must_use]
     pub fn payload_generation(&self) -> Option<u32> {
-        crate::command::generation_of(&self.name).filter(|_| self.owner.is_none())
+        if self.owner.is_none() { crate::command::generation_of(&self.name) } else { None }
     }
 
     /// The time from which the key signs requests, if this credential holds a signing key.
     #[must_use]
     pub fn signs_from(&self) -> Option<Micros> {
-        crate::command::signing_start(&self.name).filter(|_| self.owner.is_none())
+        if self.owner.is_none() { crate::command::signing_start(&self.name) } else { None }
     }
 
     /// Whether the gateway created the credential for itself. Lists of credentials leave these out.

@@ -74,7 +74,7 @@ impl State {
     pub fn scim_commands(&self, keeps_token: bool) -> Vec<Command> {
         let mut records = Vec::from_iter(self.scim.rows().filter_map(|row| self.scim.get(row)));
         if let Some(ScimRecord::Setting(setting)) = records.first_mut() {
-            setting.token = setting.token.filter(|_| keeps_token);
+            setting.token = if keeps_token { setting.token } else { None };
         }
         let chunks = records.chunks(limits::IMPORTED);
         Vec::from_iter(chunks.map(|chunk| ScimCommand::Restore(chunk.to_vec()).into()))
@@ -97,7 +97,7 @@ impl State {
                 within("mapped groups", groups.len(), self.limit(Bound::ScimMappedGroups).max)?;
                 check_mapping(&groups)?;
                 setting.token = self.scim_setting().and_then(|it| it.token);
-                setting.token = setting.token.filter(|_| is_enabled);
+                setting.token = if is_enabled { setting.token } else { None };
                 (setting.is_enabled, setting.groups) = (is_enabled, groups);
                 self.store_scim_setting(entry, &actor, AdminAction::ScimSet, setting);
             }

@@ -344,8 +344,12 @@ impl State {
 
     /// The locks that the teams of these servers have placed on them. Central locks stay central.
     fn locks_moving_with(&self, objects: &[TeamObject]) -> Vec<TeamObject> {
-        let locks = self.locks.all().filter(|_| self.version() >= RELEASE_1_2);
-        let on_servers = locks.filter(|lock| {
+        let locks = if self.version() >= RELEASE_1_2 {
+            Vec::from_iter(self.locks.all())
+        } else {
+            Vec::new()
+        };
+        let on_servers = locks.into_iter().filter(|lock| {
             lock.terms.target.server.is_some_and(|id| objects.contains(&TeamObject::Server(id)))
         });
         let all = on_servers.map(|lock| TeamObject::Lock(lock.terms.id));

@@ -247,12 +247,16 @@ impl VerifyInputs {
         let (pruned, tiles) = pruned.map(|first| prune::stands_for(&log, *first)).unzip();
         let tiles = tiles.flatten();
         // If the tiles are unusable, read all records to find the one that authorises the pruning.
-        let end = options.to.filter(|_| tiles.is_none()).and_then(|to| {
-            let to = to.max(seen.unwrap_or(0));
-            let counts = |size: &u64| *size > to && counts(&log, *size, &trust);
-            let until = sizes.iter().copied().find(counts)?;
-            cut(&mut segments, until, &held)
-        });
+        let end = if tiles.is_none() {
+            options.to.and_then(|to| {
+                let to = to.max(seen.unwrap_or(0));
+                let counts = |size: &u64| *size > to && counts(&log, *size, &trust);
+                let until = sizes.iter().copied().find(counts)?;
+                cut(&mut segments, until, &held)
+            })
+        } else {
+            None
+        };
         if let Some(end) = end {
             sizes.retain(|size| *size <= end);
             held.retain(|held| held.size() <= end);
@@ -280,9 +284,10 @@ impl VerifyInputs {
         // Checkpoints that end before the first record to read: check the loaded ones and, if the
         // log is pruned, all others too.
         let passed = sizes.extract_if(.., |size| *size <= first);
-        let passed = passed.filter(|_| extent == VerifyExtent::Pruned).collect();
+        let passed = if extent == VerifyExtent::Pruned { passed } else { None };
+        let passed = passed.collect();
         let kept = held.extract_if(.., |held| held.size() <= first).collect();
-        let tree = skipped.as_ref().filter(|_| tiles.is_none());
+        let tree = if tiles.is_none() { skipped.as_ref() } else { None };
         let of_old = prune::compare(&log, &trust, origin.as_deref(), tree, kept, passed)?;
         Ok(Self {
             log,

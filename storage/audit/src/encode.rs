@@ -384,7 +384,8 @@ fn intent_context(w: &mut RecordWriter<'_>, record: &IntentRecord<'_>) {
     w.optional("stage", record.context.stage, WINDOW_BYTES_MAX);
     w.more("unreported", record.context.unreported);
     let is_allowed = matches!(record.verdict, RecordedDecision::Allow);
-    w.optional("prompt", record.context.prompt.filter(|_| is_allowed), WINDOW_BYTES_MAX);
+    let prompt = if is_allowed { record.context.prompt } else { None };
+    w.optional("prompt", prompt, WINDOW_BYTES_MAX);
     if let Some(inputs) = &record.context.inputs {
         w.optional("groups", inputs.groups, GROUPS_BYTES_MAX);
         w.optional("local_time", inputs.local_time, LOCAL_TIME_BYTES_MAX);

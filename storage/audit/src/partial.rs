@@ -165,7 +165,8 @@ impl PartialFacts {
     }
 
     pub(crate) fn to_json(&self, is_sound: bool) -> String {
-        let runs = self.grants.iter().filter(|_| is_sound).map(|(id, run)| {
+        let runs = if is_sound { Vec::from_iter(&self.grants) } else { Vec::new() };
+        let runs = runs.into_iter().map(|(id, run)| {
             let flag = |flag| if flag { "true" } else { "false" };
             let mut json = ReportJson::default();
             json.text("grant", id);
@@ -204,16 +205,18 @@ impl PartialFacts {
             }
         }
         writeln!(f)?;
-        for (id, run) in self.grants.iter().filter(|_| is_sound) {
-            let label = shown(run.label.as_deref().unwrap_or("-"));
-            write!(f, "  grant: {label} ({}), ", shown(id))?;
-            match run.first_gs {
-                0 => f.write_str("no numbered records")?,
-                first => write!(f, "records {first} to {} without a gap", run.last_gs)?,
-            }
-            match run.complete_until {
-                Some(time) => writeln!(f, ", complete until {}", crate::time::short(time))?,
-                None => writeln!(f, ", end not checked")?,
+        if is_sound {
+            for (id, run) in self.grants.iter() {
+                let label = shown(run.label.as_deref().unwrap_or("-"));
+                write!(f, "  grant: {label} ({}), ", shown(id))?;
+                match run.first_gs {
+                    0 => f.write_str("no numbered records")?,
+                    first => write!(f, "records {first} to {} without a gap", run.last_gs)?,
+                }
+                match run.complete_until {
+                    Some(time) => writeln!(f, ", complete until {}", crate::time::short(time))?,
+                    None => writeln!(f, ", end not checked")?,
+                }
             }
         }
         Ok(())

@@ -205,9 +205,11 @@ fn write_rest(f: &mut fmt::Formatter<'_>, hashes: &[Hash], note: &str) -> fmt::R
 /// The lines before the empty one, and the note after it.
 fn split(text: &str) -> Result<(core::str::Split<'_, char>, String), ProofError> {
     let halves = text.split_once("\n\n");
-    match halves.filter(|_| text.len() <= PROOF_BYTES_MAX) {
-        Some((head, note)) => Ok((head.split('\n'), note.to_owned())),
-        None => Err(ProofError::Syntax),
+    match halves {
+        Some((head, note)) if text.len() <= PROOF_BYTES_MAX => {
+            Ok((head.split('\n'), note.to_owned()))
+        }
+        _ => Err(ProofError::Syntax),
     }
 }
 

@@ -134,7 +134,7 @@ impl UserDirectory {
         let owner_id = fields.values("owner_id").next();
         // A revoked grant keeps its owner's name, which may have passed to another user.
         let status = fields.values("status").next();
-        let holder = owner.as_ref().filter(|_| status.as_deref() != Some("revoked"));
+        let holder = if status.as_deref() == Some("revoked") { None } else { owner.as_ref() };
         let known = self.grants.get(id).and_then(|grant| grant.user);
         let user = match (known.map(|user| self.root(user)), holder, owner_id) {
             (None, Some(name), id) => Some(self.user_named(name, id.as_deref())),
@@ -146,7 +146,9 @@ impl UserDirectory {
         }
         let grant = self.grant_of(id, label, user);
         grant.is_owner_known |= user.is_some() || (status.is_some() && owner.is_none());
-        if let Some(parent) = fields.values("parent").next().filter(|_| label.contains('/')) {
+        if let Some(parent) = fields.values("parent").next()
+            && label.contains('/')
+        {
             grant.parent = Some(Cow::into_owned(parent));
         }
         grant
@@ -182,7 +184,8 @@ impl UserDirectory {
         let removed = self
             .holders_of(name)
             .find(|user| self.is(*user, |it| it.is_removed && is_same_user(it.user.name(), name)));
-        let user = self.identify(removed.filter(|_| !self.by_id.contains_key(id)), id);
+        let removed = if self.by_id.contains_key(id) { None } else { removed };
+        let user = self.identify(removed, id);
         if !self.is(user, |it| it.user.former_names.iter().any(|it| is_same_user(it, name))) {
             self.release(user, name);
         }
@@ -193,7 +196,8 @@ impl UserDirectory {
         let user = match (self.holder(name), id) {
             (Some(holder), None) => return holder,
             (holder, Some(id)) => {
-                self.identify(holder.filter(|_| !self.by_id.contains_key(id)), id)
+                let holder = if self.by_id.contains_key(id) { None } else { holder };
+                self.identify(holder, id)
             }
             (None, None) => {
                 let digest = Sha256::digest(format!("{} {} {name}", self.now.0, self.now.1));

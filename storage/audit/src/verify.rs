@@ -483,7 +483,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         if let Some(key) = &view.key {
             // The former key is unknown after an unsupported record, or if records are missing.
             let known = self.log_key.as_ref();
-            let known = known.filter(|_| self.unsupported.is_none());
+            let known = if self.unsupported.is_none() { known } else { None };
             if known.is_some_and(|known| key.former.decode() != **known) {
                 return Err(Check::KeyFormer);
             }
@@ -580,7 +580,7 @@ impl<'t, N: Iterator<Item = Result<NoteFile, VerifyFailure>>> Verifier<'t, N> {
         // partial log without checkpoints, the origin is unknown.
         let size = self.tree.size();
         let root = self.tree.root();
-        let origin = self.origin.clone().filter(|_| self.pruning.has_tree());
+        let origin = if self.pruning.has_tree() { self.origin.clone() } else { None };
         self.previous = origin.map(|origin| {
             let body = Checkpoint { origin, size, root }.body();
             Sha256::digest(body).into()

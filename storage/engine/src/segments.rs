@@ -315,7 +315,8 @@ impl<F: Files> Segments<F> {
         let end =
             scan::end_of(|offset, length| self.files.read_staged(offset, length), segment, bytes)?;
         let offset = end.offset;
-        let Some(last) = end.last.filter(|_| offset == bytes) else {
+        let last = if offset == bytes { end.last } else { None };
+        let Some(last) = last else {
             return Err(EngineError::SegmentDamaged { segment, offset });
         };
         self.expect_newest(segment, last.frame_no)?;

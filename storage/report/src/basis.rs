@@ -56,8 +56,8 @@ pub(super) fn facts(evidence: &Evidence) -> Vec<(&'static str, String)> {
         ("Checked", checked),
         ("Newest signed checkpoint", newest),
     ];
-    let partial = report.partial.iter().filter(|_| report.finding.is_none());
-    for (id, run) in partial.flat_map(|partial| &partial.grants) {
+    let partial = if report.finding.is_none() { report.partial.as_ref() } else { None };
+    for (id, run) in partial.into_iter().flat_map(|partial| &partial.grants) {
         let until = run.complete_until.map(time::shown);
         let until = until.as_deref().unwrap_or("not checked");
         facts.push(("Complete until", format!("{until}, for grant {id}")));

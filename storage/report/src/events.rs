@@ -148,7 +148,10 @@ impl NotableEvent {
             (NotableKind::LogKey, log_key(&fields))
         } else if view.kind == Prune {
             // An eviction deletes only the nodes' own copies.
-            let before = count(view.pruned.filter(|_| actor != ARCHIVE_ACTOR)?);
+            if actor == ARCHIVE_ACTOR {
+                return None;
+            }
+            let before = count(view.pruned?);
             let text = format!("pruned the audit log before record {before}");
             (NotableKind::Prune, text)
         } else if view.kind == Erase {

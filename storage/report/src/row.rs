@@ -162,7 +162,7 @@ impl<'a> EvidenceRow<'a> {
             RowContent::Call(_) => None,
         };
         let is_decision = view.kind == RecordKind::Approval || CHANGE_DECISIONS.contains(&action);
-        let approver = actor.filter(|_| is_decision).map(String::from);
+        let approver = if is_decision { actor.map(String::from) } else { None };
         let actor_type = actor.map(|actor| actors.type_of(actor, action));
         Some(Self {
             index,

@@ -52,7 +52,7 @@ impl EvidenceScope {
         // By grant: the policies and the servers of its calls.
         let mut used = BTreeMap::<String, [BTreeSet<String>; 2]>::new();
         // A grant has one name, but a log that is under investigation may give it several.
-        let name = wanted.grant.as_deref().filter(|_| wanted.user.is_none());
+        let name = if wanted.user.is_none() { wanted.grant.as_deref() } else { None };
         let mut named = BTreeSet::<String>::new();
         scope.known_to = 0;
         let read = each(dir, 0..u64::MAX, |LogRecord { index, bytes, .. }| {

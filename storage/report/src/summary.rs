@@ -127,9 +127,12 @@ impl OversightTotals {
             self.calls.approved += u64::from(decision == Some("approve"));
             self.calls.rejected += u64::from(decision != Some("approve"));
         }
-        let Some(change) = view.change.filter(|_| view.kind == RecordKind::Admin) else {
+        let Some(change) = view.change else {
             return;
         };
+        if view.kind != RecordKind::Admin {
+            return;
+        }
         let action = change.action.raw();
         let fields = Fields::of(record);
         self.review.add(view.t, action, record);

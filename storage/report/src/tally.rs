@@ -345,7 +345,7 @@ impl EvidenceTotals {
         if let Some(ledger) = self.grants.get_mut(grant.raw()) {
             ledger.calls.add(verdict);
             // An unsigned record must not change the name under which signed calls appear.
-            let label = text("label").filter(|_| index < self.signed || self.signed == 0);
+            let label = if index < self.signed || self.signed == 0 { text("label") } else { None };
             if label.is_some() && label.as_deref() != ledger.label.as_deref() {
                 ledger.label = label.map(Cow::into_owned);
             }

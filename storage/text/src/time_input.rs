@@ -178,7 +178,7 @@ fn calendar(text: &str, now: Micros) -> Option<TimeInput> {
     // Only a full date can have a time of day.
     let is_day = whole.end.0.checked_sub(whole.begin.0) == Some(DAY_US);
     let clock = clock.strip_prefix('t').unwrap_or(clock).trim_start();
-    instant(whole.begin.0, clock).filter(|_| is_day)
+    if is_day { instant(whole.begin.0, clock) } else { None }
 }
 
 /// A day, `2026-06-30` or `20260630`, a month, `2026-06`, or a year.

@@ -318,7 +318,8 @@ impl IssuerState {
             .header("authorization")
             .strip_prefix("Bearer ")
             .and_then(|token| self.holder(token));
-        match user.filter(|_| self.habits["server_refuses_all"] != true) {
+        let accepted = if self.habits["server_refuses_all"] == true { None } else { user };
+        match accepted {
             Some(user) => {
                 self.ran.push(user);
                 response(200, "", mock::RESULT)

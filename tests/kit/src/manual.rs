@@ -41,5 +41,5 @@ pub fn run_page(page: &Path) -> Result<(), String> {
         .output()
         .expect("`timeout` and `bash` are installed");
     let errors = String::from_utf8_lossy(&done.stderr).into_owned();
-    done.status.success().then_some(()).ok_or(errors)
+    if done.status.success() { Ok(()) } else { Err(errors) }
 }

@@ -57,7 +57,10 @@ fn number_of(cell: &str) -> Option<(bool, &str, String)> {
 impl ExactAmount {
     fn new(is_negative: bool, whole: &str, fraction: &str, exponent: i64) -> Option<Self> {
         let all = [whole, fraction].concat();
-        let digits = Some(all.trim_end_matches('0')).filter(|_| is_digits(&all))?;
+        let digits = Some(all.trim_end_matches('0'))?;
+        if !is_digits(&all) {
+            return None;
+        }
         let places = i64::try_from(digits.len()).ok()? - i64::try_from(whole.len()).ok()?;
         let digits = digits.trim_start_matches('0');
         let exponent = exponent.checked_sub(places)?;
@@ -108,7 +111,7 @@ impl ExactAmount {
             }
             _ => true,
         };
-        Self::new(is_negative, &groups.concat(), fraction, 0).filter(|_| is_grouped)
+        if is_grouped { Self::new(is_negative, &groups.concat(), fraction, 0) } else { None }
     }
 }
 

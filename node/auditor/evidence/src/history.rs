@@ -435,10 +435,11 @@ impl History {
     /// cannot tell, because it may lack the end of a suspension.
     pub(crate) fn is_suspended(&self, user: Option<&str>, index: u64) -> bool {
         let is_known = !self.is_partial && self.objects.contains_key(&ObjectKind::Suspension);
-        user.filter(|_| is_known).is_some_and(|user| {
-            let (state, _) = self.state(ObjectKind::Suspension, &user_key(user), index);
-            state.fields().is_some()
-        })
+        is_known
+            && user.is_some_and(|user| {
+                let (state, _) = self.state(ObjectKind::Suspension, &user_key(user), index);
+                state.fields().is_some()
+            })
     }
 
     /// Whether the log has the record that created this grant for the first time.

@@ -242,7 +242,7 @@ impl<'s> CallPayloads<'s> {
         verification: &Report,
         identities: Option<&Identities>,
     ) -> Result<Self, PackageError> {
-        let identities = identities.filter(|_| verification.is_sound());
+        let identities = if verification.is_sound() { identities } else { None };
         let reader = identities.map(|identities| PayloadReader::open(export, identities));
         let reader = reader.transpose()?.flatten();
         Ok(reader.map_or(Self::Missing, |reader| Self::Export(Box::new(reader))))

@@ -68,10 +68,10 @@ fn print_access(table: &AccessTable, format: ListFormat) -> Result<(), CommandFa
             row.server.clone(),
             row.policy.clone().unwrap_or_default(),
             digest.and_then(|digest| digest.get(..12)).unwrap_or_default().to_owned(),
-            row.tools
-                .as_ref()
-                .filter(|_| !row.unconfirmed)
-                .map_or_else(|| "unknown".to_owned(), ToString::to_string),
+            match &row.tools {
+                Some(tools) if !row.unconfirmed => tools.to_string(),
+                _ => "unknown".to_owned(),
+            },
             row.quarantined.join(", "),
             row.expires.as_deref().map(seconds).unwrap_or_default(),
             row.locked_by.clone().unwrap_or_default(),

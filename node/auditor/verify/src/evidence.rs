@@ -97,7 +97,8 @@ impl EvidenceArgs {
                 trust: self.trust.iter().find(names_log).or_else(|| self.trust.first()).cloned(),
                 trust_included: self.trust_included,
             };
-            let known = self.known.clone().filter(|_| of_known.is_none() || of_known == *id);
+            let known =
+                if of_known.is_none() || of_known == *id { self.known.clone() } else { None };
             VerifyOptions { known, ..trust.options() }
         };
         ids.iter().map(options).collect()

@@ -186,7 +186,8 @@ fn print_finding(
     let object = || {
         let filled = PaperFinding::COLUMNS.iter().zip(&cells).filter(|(_, cell)| !cell.is_empty());
         Map::from_iter(filled.map(|(name, cell)| {
-            let number = cell.parse::<u64>().ok().filter(|_| matches!(*name, "record" | "line"));
+            let number =
+                if matches!(*name, "record" | "line") { cell.parse::<u64>().ok() } else { None };
             ((*name).to_owned(), number.map_or_else(|| json!(cell), Value::from))
         }))
     };

@@ -194,7 +194,8 @@ fn server_risks(
             );
             add(ClientRisk::Unpinned, false, message);
         }
-        if let Some(tools) = name.filter(|_| !is_gateway).and_then(context.dangerous_tools) {
+        let name = if is_gateway { None } else { name };
+        if let Some(tools) = name.and_then(context.dangerous_tools) {
             add(ClientRisk::DangerousTools, false, tools);
         }
     }

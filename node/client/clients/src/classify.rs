@@ -231,8 +231,8 @@ impl<'t> HttpEntry<'t> {
 
     /// The plaintext secrets in the URL, the headers and the fields that the client ignores.
     fn open(&self, is_gateway: bool, moves: bool) -> Vec<PlaintextSecret> {
-        let address = self.address.iter().filter(|_| !is_gateway);
-        let address = address.flat_map(|address| &address.secrets);
+        let address = if is_gateway { None } else { self.address.as_ref() };
+        let address = address.into_iter().flat_map(|address| &address.secrets);
         let address = address.map(|one| (one.at.clone(), one.value));
         let headers = self.headers.iter().filter(|(name, value)| is_secret(name, value));
         let headers = headers.map(|(name, value)| (format!("headers.{name}"), *value));

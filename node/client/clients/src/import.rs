@@ -63,7 +63,9 @@ fn parse<'a>(client: Client, text: &'a str, gateways: &[&str]) -> Result<Import<
         (toml::parse(text)?, toml::comments(text))
     } else {
         let parsed = json::parse(text)?;
-        if let Some(at) = parsed.comma_at_end.filter(|_| !client.accepts_trailing_comma()) {
+        if let Some(at) = parsed.comma_at_end
+            && !client.accepts_trailing_comma()
+        {
             let cause = FileFault::CommaAtEnd { client };
             return Err(SyntaxFault { at, cause });
         }
@@ -162,7 +164,7 @@ impl Import<'_> {
             let has_section =
                 fields.clone().any(|it| is_server_section(&it.name) && it.object().is_ok());
             let is_unknown = is_server_list && self.entries.is_empty() && !has_section;
-            fields.next().filter(|_| is_unknown).map(|it| it.start)
+            if is_unknown { fields.next().map(|it| it.start) } else { None }
         };
         let at = unread_server(root, is_server_list, &read.collect()).or_else(unknown_field)?;
         let cause = FileFault::UnknownServers;

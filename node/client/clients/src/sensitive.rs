@@ -242,7 +242,9 @@ pub(crate) fn in_comment(client: Client, line: &str) -> Vec<&str> {
     let mut name = texts.next();
     while let (Some(before), Some(between), Some(value)) = (name, texts.next(), texts.next()) {
         let is_member = matches!(between.trim(), ":" | "=") && is_secret_name(before);
-        found.extend(plaintext_part(client, value).filter(|_| is_member));
+        if is_member {
+            found.extend(plaintext_part(client, value));
+        }
         name = Some(value);
     }
     if found.is_empty() {

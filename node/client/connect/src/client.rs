@@ -442,7 +442,8 @@ impl NodeTrust {
     ) -> Result<(Url, Self), ClientError> {
         let url = node_url(address)?;
         check_encrypted(url.as_str(), allows_plain_http)?;
-        let ca = ca_file.filter(|_| url.scheme() == "https").map(PrivateCa::read).transpose()?;
+        let ca_file = if url.scheme() == "https" { ca_file } else { None };
+        let ca = ca_file.map(PrivateCa::read).transpose()?;
         Ok((url, ca.map_or(Self::System, Self::Ca)))
     }
 }

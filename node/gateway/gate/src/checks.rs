@@ -91,8 +91,8 @@ pub fn check_target(settings: &CheckSettings) -> Result<Target, DeliveryError> {
 impl CheckResponse {
     /// Adds the reason for anything but an allow to the reasons of one record.
     pub(crate) fn add_reason_to(&self, reasons: &mut String) {
-        if let Some(reason) =
-            self.reason.as_ref().filter(|_| self.decision.answer != CheckAnswer::Allow)
+        if let Some(reason) = self.reason.as_ref()
+            && self.decision.answer != CheckAnswer::Allow
         {
             let separator = if reasons.is_empty() { "" } else { "; " };
             reasons.extend([separator, &self.decision.check, ": ", reason]);

@@ -130,9 +130,13 @@ impl WantedEvidence {
             rule,
             commits: matches!(level, AuditLevel::Commit | AuditLevel::Sealed),
             shown,
-            reduced: policy
-                .filter(|_| rule.omits)
-                .and_then(|policy| Some(policy.own().without_omitted(&tool.name, tool.arguments?))),
+            reduced: if rule.omits {
+                policy.and_then(|policy| {
+                    Some(policy.own().without_omitted(&tool.name, tool.arguments?))
+                })
+            } else {
+                None
+            },
         }
     }
 
@@ -289,12 +293,12 @@ impl Committer {
         };
         let captures = self.plan.level >= CaptureLevel::Arguments;
         // This commitment binds the payload. Those to single arguments cover omitted ones too.
-        let whole = wanted
-            .reduced
-            .as_deref()
-            .filter(|_| captures && self.plan.allowed > TeamCapture::Cluster)
-            .unwrap_or_else(|| value.raw())
-            .as_bytes();
+        let reduced = if captures && self.plan.allowed > TeamCapture::Cluster {
+            wanted.reduced.as_deref()
+        } else {
+            None
+        };
+        let whole = reduced.unwrap_or_else(|| value.raw()).as_bytes();
         let commitment = self.commit(path, whole);
         let mut payload = captures.then(|| self.capture(path, commitment, whole, *room));
         // The record of a call that runs must not say that a capture was due and left out.

@@ -224,7 +224,8 @@ pub(crate) async fn pass(
         return Box::pin(tell(gateway, grant, call, send_by, answer)).await;
     }
     let exchange = Exchange::new(gateway, grant, &call).await;
-    let hello = call.message().filter(|_| call.method() == "initialize").map(ClientHello::of);
+    let hello =
+        if call.method() == "initialize" { call.message().map(ClientHello::of) } else { None };
     let opens_session = hello.is_some();
     let hello = hello.as_deref();
     match exchange.send(call, send_by, answer).await {
@@ -341,7 +342,7 @@ fn seal(
     let grant = exchange.grant;
     let protocol = exchange::negotiated(answer);
     gateway.sessions.handshakes.note(grant.holder(), answer);
-    let hello = gateway.sealable(hello).filter(|_| protocol.is_some());
+    let hello = if protocol.is_some() { gateway.sealable(hello) } else { None };
     if head.session.is_none() && hello.is_none() {
         return Ok(head.reply);
     }

@@ -354,7 +354,8 @@ impl Gateway {
 
     /// The client's statement for a new session ID, if every node can read such an ID.
     pub(crate) fn sealable<'h>(&self, hello: Option<&'h ClientHello>) -> Option<&'h ClientHello> {
-        hello.filter(|_| self.replica.read(State::version) >= CLIENT_VIEWS)
+        let hello = hello?;
+        (self.replica.read(State::version) >= CLIENT_VIEWS).then_some(hello)
     }
 
     /// The number of in-flight calls.

@@ -314,8 +314,11 @@ pub(crate) fn authenticate(
         None => inbound.aggregate.map(|_| Grant::whole(state, grant, presented)),
         Some(server) => {
             let (_, part) = state.parts_of(grant).find(|(_, part)| part.server == server)?;
-            Grant::of(state, part, presented)
-                .filter(|_| !closed_servers(state, presented).contains(&server))
+            if closed_servers(state, presented).contains(&server) {
+                None
+            } else {
+                Grant::of(state, part, presented)
+            }
         }
     })?;
     // In OAuth, a token for another resource is invalid. A 401 makes the client get the right one.
@@ -436,7 +439,8 @@ fn live<T>(
                 (is_same(token, &stored) | is_same(token, &former.unwrap_or(NO_TOKEN))).into()
             }
         };
-        let grant = grant.filter(|_| opens).ok_or(Unauthenticated::Unknown)?;
+        let grant = if opens { grant } else { None };
+        let grant = grant.ok_or(Unauthenticated::Unknown)?;
         if grant.revoked_at.is_some() {
             return Err(Unauthenticated::Revoked);
         }

@@ -123,7 +123,7 @@ impl Inspector {
     /// a call's events may have no more text than a `size` rule allows its response.
     pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
         let inspection = self.policy.inspection(self.tool.as_deref());
-        let limit = inspection.size_limit().filter(|_| self.asker.id.is_some());
+        let limit = if self.asker.id.is_some() { inspection.size_limit() } else { None };
         self.evaluate(&message, limit).await.0
     }
 
@@ -141,7 +141,8 @@ impl Inspector {
         }
         let FilterOutcome { delivery, finds, text_bytes, labels_place } = examined;
         let mut found = self.found.lock();
-        if let Some(limit) = limit.filter(|_| text_bytes > 0)
+        if let Some(limit) = limit
+            && text_bytes > 0
             && self.event_bytes.fetch_add(text_bytes, Ordering::Relaxed) + text_bytes > limit
         {
             found.removal = Some(FilteringExtent::Redacted);

@@ -119,7 +119,10 @@ impl<'t> Difference<'t> {
 /// The caller that a list belongs to: a user if the server identifies users by their credentials,
 /// and otherwise the grant.
 fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller> {
-    let grant = state.grant(&grant).filter(|_| state.version() >= TOOL_VARIANTS)?;
+    let grant = state.grant(&grant)?;
+    if state.version() < TOOL_VARIANTS {
+        return None;
+    }
     let gets_headers = !state.server(&server)?.upstream.passed().is_empty();
     let is_personal = is_personal(state, server);
     Some(ListCaller {

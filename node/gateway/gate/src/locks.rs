@@ -38,7 +38,10 @@ impl Grant {
     /// A locked tool's task can still be cancelled.
     pub(crate) fn locked_tool(&self, replica: &Replica, call: &Call) -> Option<SmolStr> {
         call.tool().map(|tool| SmolStr::new(tool.name)).or_else(|| {
-            let task = call.task().filter(|_| call.method() != "tasks/cancel")?;
+            let task = call.task()?;
+            if call.method() == "tasks/cancel" {
+                return None;
+            }
             replica.read(|state| state.tool_of_task(self.id, task).map(SmolStr::new))
         })
     }
@@ -54,7 +57,7 @@ impl Grant {
     /// Whether a lock stops this grant's requests, or its calls of `tool`.
     pub(crate) fn is_locked(&self, replica: &Replica, tool: Option<&str>) -> bool {
         // The gateway's own requests borrow the ID of a grant for its OAuth token.
-        is_locked(replica, self.server, Some(&self.id).filter(|_| !self.is_own()), tool)
+        is_locked(replica, self.server, (!self.is_own()).then_some(&self.id), tool)
     }
 }
 

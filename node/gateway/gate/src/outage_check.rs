@@ -180,7 +180,7 @@ fn has_tokens(state: &State, grant: &Grant) -> bool {
     let owner = state.grant(&grant.id).and_then(|it| it.owner.as_deref());
     let tokens = match state.connector(&grant.server) {
         Some(connector) => {
-            let owner = owner.filter(|_| connector.each_owner);
+            let owner = if connector.each_owner { owner } else { None };
             state.credential(owner, &server_tokens(&grant.server))
         }
         None => state.credential(owner, PROVIDER_TOKENS),

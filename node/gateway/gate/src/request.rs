@@ -153,7 +153,7 @@ async fn respond(
     prepare_session(gateway, grant, &mut call).await;
     let is_evaluated = call.kind() == CallKind::Evaluated;
     call.receipt = answer.receipt.clone().filter(|draft| is_evaluated && draft.take());
-    call.timing = answer.timing.clone().filter(|_| is_evaluated);
+    call.timing = if is_evaluated { answer.timing.clone() } else { None };
     let trace = OpenTrace::begin(gateway, grant, &call);
     // Boxed, because the future of the whole pipeline is large.
     let reply = boxed::in_place(|| carry_out(gateway, grant, call, answer)).await;

@@ -163,7 +163,7 @@ fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<Routing
             .then_some(RoutingTarget::Holder(owner, key));
     }
     let last = inbound.headers.get(LAST_EVENT_ID);
-    let last = last.filter(|_| inbound.method == Method::GET);
+    let last = if inbound.method == Method::GET { last } else { None };
     let last = last_event(grant.id, &session, last)?;
     let is_known = gateway.sessions.owed.after(&last).is_some();
     (!is_known).then_some(RoutingTarget::Follower(last))
@@ -192,7 +192,9 @@ async fn holder(gateway: &Gateway, first: u32, session: &RequestKey) -> Option<u
         if answer == KNOWN {
             return node;
         }
-        willing.extend(node.filter(|_| answer == WILLING));
+        if answer == WILLING {
+            willing.extend(node);
+        }
     }
     willing.into_iter().min_by_key(|node| (*node != first, *node)).filter(|node| *node != own)
 }
@@ -229,7 +231,9 @@ pub(crate) fn cancel_waiting<'g>(
     let may_be_elsewhere =
         !call.ends_session() && call.session().is_none_or(|session| session.owner.is_none());
     async move {
-        if let Some(key) = key.filter(|_| may_be_elsewhere) {
+        if let Some(key) = key
+            && may_be_elsewhere
+        {
             let _turn = gateway.places.cancellations.acquire().await;
             who_knows(gateway, OwnerQuestion::Cancelled, &key).await;
         }

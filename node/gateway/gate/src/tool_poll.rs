@@ -118,8 +118,11 @@ pub fn survey(
 
 async fn poll_shared_list(gateway: &Arc<Gateway>, server: ServerId) -> Result<bool, &'static str> {
     let grant = gateway.replica.read(|state| {
-        grants::own(state, server)
-            .filter(|_| state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server))
+        if state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server) {
+            grants::own(state, server)
+        } else {
+            None
+        }
     });
     let grant = grant.filter(|grant| !grant.is_locked(&gateway.replica, None));
     let Some(grant) = grant else { return Ok(false) };

@@ -62,7 +62,7 @@ impl OpenTrace {
         call.duration_us = gateway.clock.moment().micros_since(self.received);
         call.start = Micros(gateway.clock.wall().0.saturating_sub(call.duration_us));
         let denied = refusal.filter(|refusal| refusal.is_denial()).and(Some("deny"));
-        let of_hook = call.decision.filter(|_| refusal.is_none());
+        let of_hook = if refusal.is_none() { call.decision } else { None };
         call.decision = upstream.and(Some("allow")).or(denied).or(of_hook);
         (call.upstream, call.rejection) = (upstream, refusal.map(Refusal::label));
         if let Some(queue) = gateway.traces() {

@@ -188,7 +188,7 @@ async fn accept(context: Arc<AdminContext>, listener: TcpListener) {
         let gateway_of_task = Arc::clone(&gateway);
         let router = router.clone();
         gateway.tasks.spawn(async move {
-            let tls = gateway_of_task.door.tls().filter(|_| has_tls);
+            let tls = if has_tls { gateway_of_task.door.tls() } else { None };
             meet(&gateway_of_task, tls.as_ref(), router, stream, peer.ip()).await;
             drop(permit);
         });

@@ -76,9 +76,9 @@ fn own_url(data: SocketAddr, certificate: Option<&Tls>) -> String {
         return format!("http://{data}");
     };
     let is_covered = tls.covers(&data.ip().to_string());
-    match tls.dns_names().first().filter(|_| !is_covered) {
-        Some(name) => format!("https://{name}:{}", data.port()),
-        None => format!("https://{data}"),
+    match tls.dns_names().first() {
+        Some(name) if !is_covered => format!("https://{name}:{}", data.port()),
+        _ => format!("https://{data}"),
     }
 }
 

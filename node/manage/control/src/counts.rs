@@ -327,7 +327,7 @@ struct RecordTime {
 fn denied_connections(record: &[u8]) -> Option<u64> {
     let record = Some(record).filter(|record| RecordKind::Connection.is_of(record))?;
     let fields: RecordFields<'_> = serde_json::from_slice(record).ok()?;
-    fields.count.filter(|_| fields.decision.as_deref() == Some("deny"))
+    if fields.decision.as_deref() == Some("deny") { fields.count } else { None }
 }
 
 /// Whether a record is an intent or an outcome.

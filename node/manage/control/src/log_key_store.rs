@@ -211,5 +211,5 @@ pub fn check_name(name: &str) -> Result<(), LogKeyError> {
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= tollbook_state::limits::NAME_BYTES
         && name.chars().all(is_allowed);
-    is_valid.then_some(()).ok_or(LogKeyError::Name)
+    if is_valid { Ok(()) } else { Err(LogKeyError::Name) }
 }

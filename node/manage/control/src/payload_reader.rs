@@ -145,7 +145,7 @@ impl DecryptingReader {
         let ciphertext = match self.files.read(index, &reference) {
             Ok(ciphertext) => ciphertext.to_vec(),
             Err(fault) => {
-                let peers = self.peers.as_mut().filter(|_| fault.is_damage());
+                let peers = if fault.is_damage() { self.peers.as_mut() } else { None };
                 let fetched = peers.and_then(|peers| peers.fetch(index, reference));
                 fetched.ok_or_else(|| fault.name())?
             }

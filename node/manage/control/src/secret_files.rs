@@ -40,7 +40,9 @@ impl SecretFiles for NamedSecretFiles {
             paths.extend(header.value().references().filter_map(Reference::path));
         }
         paths.extend(credentials_directory());
-        paths.extend(AwsRole::token_files().filter(|_| config.archive.role.is_some()));
+        if config.archive.role.is_some() {
+            paths.extend(AwsRole::token_files());
+        }
         // The supervisor has another working directory.
         paths.iter().flat_map(path::absolute).collect()
     }

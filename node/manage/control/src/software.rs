@@ -61,7 +61,8 @@ impl SoftwareWatcher {
         };
         let owner = *owner;
         let (command, is_granted) = self.gateway.replica.read(|state| {
-            let server = state.server(&owner.server).filter(|_| state.version() >= SANDBOX);
+            let server =
+                if state.version() >= SANDBOX { state.server(&owner.server) } else { None };
             let stdio = server.and_then(|server| server.upstream.stdio());
             let command = stdio.map(|stdio| stdio.command.to_vec());
             (command, state.grant(&owner.grant).is_some())

@@ -257,7 +257,9 @@ impl AuthorizationServer {
             "authorization_response_iss_parameter_supported": true,
             "client_id_metadata_document_supported": documents,
         });
-        if let Some(fields) = document.as_object_mut().filter(|_| takes_id_jag) {
+        if let Some(fields) = document.as_object_mut()
+            && takes_id_jag
+        {
             let profiles = json!([ID_JAG_PROFILE]);
             fields.insert("authorization_grant_profiles_supported".into(), profiles);
         }
@@ -288,7 +290,9 @@ impl AuthorizationServer {
 
     /// Adds what RFC 9449 and RFC 9728 say about proofs of possession to a metadata document.
     fn with_dpop(&self, mut document: Value) -> Value {
-        if let Some(members) = document.as_object_mut().filter(|_| self.offers_dpop()) {
+        if let Some(members) = document.as_object_mut()
+            && self.offers_dpop()
+        {
             members.insert("dpop_signing_alg_values_supported".into(), json!(dpop::ALGORITHMS));
             if members.contains_key("resource") {
                 let is_required = self.broker.sso.require_dpop;

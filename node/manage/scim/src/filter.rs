@@ -76,7 +76,7 @@ impl ScimFilter {
         if let Self::All(all) = self {
             all.iter().find_map(|one| one.required(name))
         } else if let Self::Compare(attribute, "eq", value) = self {
-            value.as_str().filter(|_| attribute.name == name)
+            if attribute.name == name { value.as_str() } else { None }
         } else {
             None
         }
@@ -165,10 +165,16 @@ fn comparison(
         });
     }
     let value = match attribute.kind {
-        ScimType::Boolean => boolean(&value).filter(|_| is_equality).map(Value::from),
+        ScimType::Boolean => {
+            if is_equality {
+                boolean(&value).map(Value::from)
+            } else {
+                None
+            }
+        }
         ScimType::Time => {
             let is_time = value.as_str().and_then(read_rfc_3339).is_some();
-            Some(value).filter(|_| is_time && !matches!(operator, "co" | "sw" | "ew"))
+            (is_time && !matches!(operator, "co" | "sw" | "ew")).then_some(value)
         }
         ScimType::Complex(_) | ScimType::List(_) => {
             let sub = attribute.part("value")?.unwrap_or(attribute);
@@ -202,7 +208,7 @@ impl<'a> FilterParser<'a> {
 
     fn end(&self) -> ScimResult<()> {
         let is_done = self.rest.trim().is_empty();
-        is_done.then_some(()).ok_or_else(|| self.expected("the end"))
+        if is_done { Ok(()) } else { Err(self.expected("the end")) }
     }
 
     fn peek(&self) -> (&'a str, &'a str) {

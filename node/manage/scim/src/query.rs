@@ -122,7 +122,7 @@ impl ScimReader {
         id: ScimId,
         query: &ScimQuery,
     ) -> Option<Value> {
-        let no_members = Some(&[][..]).filter(|_| !query.shows(kind, "members", None));
+        let no_members = (!query.shows(kind, "members", None)).then_some(&[][..]);
         let mut resource = self.resource(kind, id, no_members)?;
         query.project(kind, &mut resource);
         Some(resource.into())
@@ -144,7 +144,9 @@ impl ScimReader {
         }
         // In a search of all kinds, a filter may name the attributes of only one.
         let fits_none = errors.len() == kinds.len();
-        if let Some(error) = errors.into_iter().next().filter(|_| fits_none) {
+        if let Some(error) = errors.into_iter().next()
+            && fits_none
+        {
             return Err(error);
         }
         let mut page = Vec::new();
@@ -236,7 +238,9 @@ fn candidates(state: &State, kind: ScimResourceKind, filter: Option<&ScimFilter>
         state.scim_ids_of(external_id)
     } else if let Some(name) = required("userName") {
         Vec::from_iter(state.scim_user_for(name).map(|user| user.id))
-    } else if let Some(name) = required("displayName").filter(|_| kind == Group) {
+    } else if let Some(name) = required("displayName")
+        && kind == Group
+    {
         Vec::from_iter(state.scim_group_named(name).map(|group| group.id))
     } else if kind == Group {
         state.scim_groups().map(|group| group.id).collect()

@@ -120,7 +120,10 @@ impl ScimService {
 
     fn authenticate(&self, headers: &HeaderMap) -> ScimResult<()> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
-        let value = values.next().filter(|_| values.next().is_none());
+        let value = match (values.next(), values.next()) {
+            (Some(only), None) => Some(only),
+            _ => None,
+        };
         let parts = value.and_then(|value| value.to_str().ok()?.split_once(' '));
         let parts = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let token = parts.and_then(|(_, it)| Token::parse_as(TokenClass::Scim, it.trim()).ok());

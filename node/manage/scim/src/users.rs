@@ -73,7 +73,9 @@ fn patched_value(old: &Value, operation: &PatchOperation<'_>) -> ScimResult<Valu
     let mut parts = old.as_object().cloned().unwrap_or_default();
     if let Some(sub) = sub {
         parts.insert(sub.name.to_owned(), value.clone());
-    } else if let Some(given) = value.as_object().filter(|_| !attribute.parts().is_empty()) {
+    } else if let Some(given) = value.as_object()
+        && !attribute.parts().is_empty()
+    {
         parts.extend(schema::checked(attribute.parts(), given)?);
     } else {
         return Ok(value.clone());

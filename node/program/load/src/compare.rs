@@ -108,7 +108,7 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
             let calls: f64 = run.calls.iter().sum();
             quantile.is_none_or(|quantile| calls * (1.0 - quantile) >= BEYOND_MIN)
         };
-        let interval = interval(drawn).filter(|_| beyond(&one) && beyond(&other));
+        let interval = if beyond(&one) && beyond(&other) { interval(drawn) } else { None };
         let estimate = a.zip(b).map(|(a, b)| b - a);
         let difference = estimate.zip(interval);
         ComparedMetric {

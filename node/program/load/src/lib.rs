@@ -227,7 +227,7 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&LoadProgress)) {
     let recent = run.look();
     // Latencies mixed from two endpoints are meaningless.
     let is_one = run.sites().len() == 1;
-    let millis = |us: Option<f64>| us.filter(|_| is_one).map(|us| us / 1_000.0);
+    let millis = |us: Option<f64>| if is_one { us.map(|us| us / 1_000.0) } else { None };
     tell(&LoadProgress::Goes {
         seconds: at as f64 / SECOND as f64,
         of: run.length() as f64 / SECOND as f64,

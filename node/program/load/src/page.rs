@@ -206,8 +206,8 @@ fn figures(subject: &PageSubject<'_>, rates: &[(f64, LoadSummary)], out: &mut St
          class=\"n\">p99</th><th class=\"n\">p99.9</th><th \
          class=\"n\">longest</th></tr></thead>\n<tbody>\n"
     );
-    let several = rates.iter().filter(|_| rates.len() > 1);
-    let several = several.map(|(rate, figures)| (show::digits(*rate), figures));
+    let several = if rates.len() > 1 { Vec::from_iter(rates.iter()) } else { Vec::new() };
+    let several = several.into_iter().map(|(rate, figures)| (show::digits(*rate), figures));
     let total = ("all".to_owned(), &subject.measured.total);
     for (rate, figures) in several.chain([total]) {
         let cells = show::cells(figures).map(|cell| format!("<td class=\"n\">{cell}</td>"));

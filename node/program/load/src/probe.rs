@@ -83,7 +83,10 @@ impl ChosenRequest {
     /// The tool's name, or else the method.
     pub(crate) fn name(&self) -> &str {
         let tool = text_at(&self.params, "/name");
-        tool.filter(|_| self.method == TOOLS_CALL).unwrap_or(self.method)
+        match tool {
+            Some(tool) if self.method == TOOLS_CALL => tool,
+            _ => self.method,
+        }
     }
 
     pub(crate) fn is_tool(&self) -> bool {

@@ -117,7 +117,7 @@ fn outcome(row: &CallRow) -> String {
     let millis = |micros: u64| format!("{}.{} ms", micros / 1000, micros % 1000 / 100);
     let parts = [
         Some(status.to_owned()),
-        row.cause.clone().filter(|_| !is_hook),
+        if is_hook { None } else { row.cause.clone() },
         row.duration_us.map(millis),
         row.bytes.map(|bytes| format!("{bytes} bytes")),
         (row.late && !is_hook).then(|| "recorded late".to_owned()),

@@ -257,9 +257,11 @@ impl ScenarioGateway {
         };
         let owner = self.state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
         let confirms = request.options.owner.is_some() && self.state.is_owned_by(owner, user);
-        let key = self
-            .key_of(&request.grant)
-            .filter(|_| decision == ScenarioDecision::ApproveAndRemember);
+        let key = if decision == ScenarioDecision::ApproveAndRemember {
+            self.key_of(&request.grant)
+        } else {
+            None
+        };
         let new = key.zip(self.new_values.get(&request.call));
         self.change(KnownCommand::Decide(CallReview {
             user: user.into(),

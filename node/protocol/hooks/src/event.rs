@@ -286,7 +286,9 @@ impl HookEvent {
             ToolUse::Fetch(_) | ToolUse::Mcp | ToolUse::McpResources(_) => return None,
             ToolUse::Agent | ToolUse::Unknown => return None,
         };
-        (self.client == HookClient::Cursor && !self.has_all(first, places)).then_some(())?;
+        if self.client != HookClient::Cursor || self.has_all(first, places) {
+            return None;
+        }
         self.folders("workspace_roots").into_iter().find(|root| self.has_all(root, places))
     }
 
@@ -335,9 +337,9 @@ impl HookEvent {
         ];
         let added = added.into_iter().filter(|(key, _)| root.get(key).is_none());
         let added = added.filter_map(|(key, value)| Some(format!(",\"{key}\":{}", value?)));
-        match root.raw().strip_suffix('}').filter(|_| !root.is_empty()) {
-            Some(open) => format!("{open}{}}}", String::from_iter(added)),
-            None => root.raw().to_owned(),
+        match root.raw().strip_suffix('}') {
+            Some(open) if !root.is_empty() => format!("{open}{}}}", String::from_iter(added)),
+            _ => root.raw().to_owned(),
         }
     }
 

@@ -30,7 +30,9 @@ impl<'c> PlainPatch<'c> {
             "" => "",
             _ => start.strip_prefix("cd ")?.strip_suffix(" && ")?,
         };
-        folder.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)).then_some(())?;
+        if !folder.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+            return None;
+        }
         let (tag, rest) = rest.split_once("'\n")?;
         let patch = rest.trim_end_matches('\n').strip_suffix(tag)?.strip_suffix('\n')?;
         let is_word = !tag.is_empty() && tag.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');

@@ -53,7 +53,9 @@ impl ClientCapabilities {
         for (_, (path, value)) in (0..).zip(KNOWN).filter(|(bit, _)| self.0 >> bit & 1 == 1) {
             *path.iter().fold(&mut all, |at, key| &mut at[key]) = value.parse().unwrap_or_default();
         }
-        if let Some(modes) = all.get_mut("elicitation").filter(|_| !self.has_form_elicitation()) {
+        if let Some(modes) = all.get_mut("elicitation")
+            && !self.has_form_elicitation()
+        {
             *modes = json!({"url": {}});
         }
         all

@@ -291,9 +291,12 @@ impl<'h> Headers<'h> {
                 }
             }
         }
-        let Some(field) = mirrored_param(method).filter(|_| is_request) else {
+        let Some(field) = mirrored_param(method) else {
             return Ok(());
         };
+        if !is_request {
+            return Ok(());
+        }
         let header = self.name.ok_or(HeaderFault::Absent { header: NAME })?;
         let header = decode(header).ok_or(HeaderFault::Unreadable { header: NAME })?;
         let param = message.params().and_then(|params| params.get(field)?.as_str());
@@ -325,7 +328,7 @@ pub fn check_method(wire: Wire, message: &Message) -> Result<(), HeaderFault> {
 /// The header value, if it is printable ASCII without leading or trailing spaces.
 fn visible(bytes: &[u8]) -> Option<&str> {
     let is_visible = bytes.iter().all(|byte| (b' '..=b'~').contains(byte));
-    str::from_utf8(bytes).ok().filter(|_| is_visible && bytes.trim_ascii() == bytes)
+    if is_visible && bytes.trim_ascii() == bytes { str::from_utf8(bytes).ok() } else { None }
 }
 
 /// Decodes a mirrored value, which is either literal or `=?base64?…?=` (decoded once). If the

@@ -289,7 +289,10 @@ impl Message {
     pub fn client_label(&self) -> Option<String> {
         let of_meta = || self.meta()?.get(META_CLIENT_INFO);
         let of_initialize = || {
-            let params = self.params().filter(|_| self.method() == Some("initialize"))?;
+            let params = self.params()?;
+            if self.method() != Some("initialize") {
+                return None;
+            }
             params.get("clientInfo")
         };
         let info = of_meta().or_else(of_initialize)?;

@@ -96,7 +96,8 @@ impl RequestIdScanner {
         if is_in_nested_text && self.character.1 == 0 {
             return bytes.find(|byte| !byte.is_ascii() || matches!(byte, b'"' | b'\\'));
         }
-        bytes.next().filter(|_| self.at != At::Lost)
+        let byte = bytes.next()?;
+        (self.at != At::Lost).then_some(byte)
     }
 
     /// The request's id, if the whole body has been scanned and the id is unambiguous. `None` for a

@@ -72,7 +72,7 @@ impl DataMarkers {
     fn error<'t>(&self, error: &'t str, edits: &mut JsonEdits<'t>) -> Option<()> {
         let fields = self.fields(error, &["code", "data", "message"], edits)?;
         let is_for_client = fields.get("code") == Some(URL_ELICITATION_REQUIRED);
-        let data = fields.get("data").filter(|_| !is_for_client);
+        let data = if is_for_client { None } else { fields.get("data") };
         for json in fields.get("message").into_iter().chain(data) {
             edits.set(json, self.value(json));
         }

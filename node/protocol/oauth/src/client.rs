@@ -158,10 +158,10 @@ impl Tokens {
     /// Parses a token response. Tolerates deviations from RFC 6749 whose meaning is clear.
     fn read(response: &Value, asked: Micros, has_key: bool) -> Result<Self, OAuthError> {
         // Slack nests a user's tokens one level down, unless there is a bot token.
-        let issued = response
-            .get("authed_user")
-            .filter(|_| response.get("access_token").is_none())
-            .unwrap_or(response);
+        let issued = match response.get("authed_user") {
+            Some(found) if response.get("access_token").is_none() => found,
+            _ => response,
+        };
         let text = |name| {
             let text = issued.get(name).and_then(Value::as_str);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
@@ -209,7 +209,10 @@ impl Tokens {
 
     /// When they expire, if they cannot be renewed.
     pub fn final_expiry(&self) -> Option<ConnectionExpiry> {
-        let life = self.life_s.filter(|_| !self.can_renew())?;
+        let life = self.life_s?;
+        if self.can_renew() {
+            return None;
+        }
         let end = life.saturating_add(self.obtained_us / 1_000_000);
         Some(ConnectionExpiry::AccessToken(end))
     }
@@ -302,7 +305,7 @@ impl IssuerClient {
         let scope = Some(settings.scopes.join(" ")).filter(|scope| !scope.is_empty());
         let is_openid = settings.scopes.iter().any(|scope| scope == "openid");
         let prompt = scope.as_ref().and_then(|scope| consent_prompt(&url, scope));
-        let prompt = prompt.filter(|_| !settings.parameters.contains_key("prompt"));
+        let prompt = if settings.parameters.contains_key("prompt") { None } else { prompt };
         let mut ours = vec![
             ("response_type", "code"),
             ("client_id", &settings.client_id),
@@ -463,7 +466,7 @@ impl IssuerClient {
     fn signed(&self, form: &[(&str, &str)], place: SecretPlace) -> Outgoing {
         let id = &self.settings.client_id;
         let secret = self.secret.as_ref().map(ClientSecret::secret);
-        let in_header = secret.filter(|_| place != SecretPlace::Body);
+        let in_header = if place == SecretPlace::Body { None } else { secret };
         let mut body = Serializer::new(String::new());
         body.extend_pairs(form);
         if in_header.is_none() || place == SecretPlace::HeaderWithId {

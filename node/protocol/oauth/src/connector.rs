@@ -107,9 +107,11 @@ pub async fn discover(
             scopes.push("offline_access".to_owned());
         }
     }
-    let document = options
-        .client_document
-        .filter(|_| metadata.client_id_metadata_document_supported == Some(true));
+    let document = if metadata.client_id_metadata_document_supported == Some(true) {
+        options.client_document
+    } else {
+        None
+    };
     let mut settings = ClientSettings {
         client_id: options.client_id.or(document).unwrap_or_default(),
         secret_in_body: takes_secret_in_body(&metadata),
@@ -159,7 +161,11 @@ fn resource(
 fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Result<(), OAuthError> {
     if options.client_credentials {
         let has_app = options.client_id.is_some() && options.client_secret.is_some();
-        return (has_app && !options.each_owner).then_some(()).ok_or(OAuthError::ServiceAccount);
+        return if has_app && !options.each_owner {
+            Ok(())
+        } else {
+            Err(OAuthError::ServiceAccount)
+        };
     }
     let offers = |kind| lists(metadata.grant_types_supported.as_deref(), kind) == Some(true);
     if metadata.authorization_endpoint.is_empty()
@@ -170,7 +176,7 @@ fn check_grant_type(metadata: &IssuerMetadata, options: &ConnectOptions) -> Resu
         return Err(OAuthError::NoBrowser);
     }
     let has_pkce = lists(metadata.code_challenge_methods_supported.as_deref(), "S256");
-    has_pkce.unwrap_or(options.assume_pkce).then_some(()).ok_or(OAuthError::NoPkce)
+    if has_pkce.unwrap_or(options.assume_pkce) { Ok(()) } else { Err(OAuthError::NoPkce) }
 }
 
 /// Whether a resource is the server's URL, or a path prefix of it at the same origin.
@@ -231,7 +237,7 @@ async fn identify(
     settings.client_id = other.settings.client_id;
     settings.secret_in_body = other.settings.secret_in_body;
     settings.registered = other.settings.registered;
-    settings.expiry = other.settings.expiry.filter(|_| settings.registered);
+    settings.expiry = if settings.registered { other.settings.expiry } else { None };
     client.secret = other.secret;
     Ok(client)
 }

@@ -55,7 +55,9 @@ fn normalized(mut metadata: Value) -> Value {
     fields.retain(|_, value| !value.is_null() && *value != "");
     for (name, value) in fields {
         let is_list = name == "authorization_servers" || name.ends_with("_supported");
-        if let Some(text) = value.as_str().filter(|_| is_list) {
+        if let Some(text) = value.as_str()
+            && is_list
+        {
             *value = text
                 .parse::<bool>()
                 .map_or_else(|_| text.split_whitespace().collect(), Value::Bool);

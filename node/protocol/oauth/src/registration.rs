@@ -51,7 +51,9 @@ async fn register_for(mut client: IssuerClient, method: &str) -> Result<IssuerCl
         "response_types": ["code"],
         "token_endpoint_auth_method": method,
     });
-    if let Some(wish) = wish.as_object_mut().filter(|_| !settings.scopes.is_empty()) {
+    if let Some(wish) = wish.as_object_mut()
+        && !settings.scopes.is_empty()
+    {
         wish.insert("scope".to_owned(), settings.scopes.join(" ").into());
     }
     let target = client.fetcher.target(url)?;
@@ -68,7 +70,7 @@ async fn register_for(mut client: IssuerClient, method: &str) -> Result<IssuerCl
     let granted = text("token_endpoint_auth_method");
     settings.secret_in_body = granted.unwrap_or(method) == IN_BODY;
     settings.registered = true;
-    let secret = text("client_secret").filter(|_| granted != Some(PUBLIC));
+    let secret = if granted == Some(PUBLIC) { None } else { text("client_secret") };
     let expires = secret.and_then(|_| seconds(made.get("client_secret_expires_at")?));
     settings.expiry = expires.map(ConnectionExpiry::ClientSecret);
     client.secret = secret.map(|secret| ClientSecret::new(secret.to_owned()));

@@ -121,7 +121,7 @@ impl<'t> UnverifiedJwt<'t> {
             IssuerUse::Client => matches!(named, "jwt" | "client-authentication+jwt"),
             IssuerUse::IdJag => named == "oauth-id-jag+jwt",
         };
-        fits.then_some(()).ok_or(JwtFault::Type)
+        if fits { Ok(()) } else { Err(JwtFault::Type) }
     }
 
     /// The fault is `UnknownKey` if newer keys of the issuer might verify the token.

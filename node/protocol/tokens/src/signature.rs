@@ -40,7 +40,7 @@ pub fn is_public_key(key: &Value) -> bool {
 
 fn public_key(key: &Jwk) -> Option<DecodingKey> {
     let is_secret = matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
-    DecodingKey::from_jwk(key).ok().filter(|_| !is_secret)
+    if is_secret { None } else { DecodingKey::from_jwk(key).ok() }
 }
 
 /// The key, if its publisher means it to verify JWTs.
@@ -54,7 +54,7 @@ pub(crate) fn verifying_key(key: &Jwk) -> Option<DecodingKey> {
     // RFC 7517, section 4.3.
     let operations = key.common.key_operations.as_ref();
     let verifies = operations.is_none_or(|all| all.contains(&KeyOperations::Verify));
-    public_key(key).filter(|_| is_for_jwts && verifies)
+    if is_for_jwts && verifies { public_key(key) } else { None }
 }
 
 /// The algorithm with this name, unless it has no signature or a shared secret.

@@ -63,7 +63,8 @@ impl Default for ConnectRules {
 
 impl ConnectRules {
     fn proxy_for(&self, origin: &Origin) -> Option<&str> {
-        self.proxy.as_deref().filter(|_| !origin.is_loopback() && !self.no_proxy.covers(origin))
+        let proxy = self.proxy.as_deref()?;
+        (!origin.is_loopback() && !self.no_proxy.covers(origin)).then_some(proxy)
     }
 
     /// The `HOST:PORT` that is dialled for an origin: its proxy's, or its own.

@@ -69,10 +69,14 @@ pub fn verify_self_signed<C: DeserializeOwned>(token: &str, kind: &str) -> Optio
     let (signed, signature) = token.rsplit_once('.')?;
     let (header, claims) = signed.split_once('.')?;
     let header: Value = serde_json::from_slice(&decode(header)?).ok()?;
-    (header.get("typ")? == kind && header.get("alg")? == "ES256").then_some(())?;
+    if header.get("typ")? != kind || header.get("alg")? != "ES256" {
+        return None;
+    }
     let jwk = header.get("jwk")?;
     let coordinate = |name| decode(jwk.get(name)?.as_str()?).filter(|bytes| bytes.len() == 32);
-    (jwk.get("kty")? == "EC").then_some(())?;
+    if jwk.get("kty")? != "EC" {
+        return None;
+    }
     let point = [vec![4], coordinate("x")?, coordinate("y")?].concat();
     let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point);
     key.verify(signed.as_bytes(), &decode(signature)?).ok()?;

@@ -252,7 +252,8 @@ impl StdioServer {
         let mut variables = self.environment.iter();
         let differs =
             variables.any(|(name, value)| is_installer_setting(name) && is_personal(value));
-        PackageCommand::parse(&self.command).filter(|_| self.needs_shared_package() && !differs)
+        let found = PackageCommand::parse(&self.command)?;
+        (self.needs_shared_package() && !differs).then_some(found)
     }
 
     /// Validates a definition as it is stored.

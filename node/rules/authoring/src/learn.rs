@@ -206,8 +206,8 @@ impl Learner {
             entries.insert(name.clone(), entry);
             tools.push(learned);
         }
-        let listed = self.definitions.values().filter(|_| self.asks);
-        let unseen_tools = asking::unseen_tools(&mut entries, listed);
+        let listed = if self.asks { Vec::from_iter(self.definitions.values()) } else { Vec::new() };
+        let unseen_tools = asking::unseen_tools(&mut entries, listed.into_iter());
         let description = format!(
             "Learned from {} calls, with a margin of {margin_percent}% on ranges and rates.",
             self.calls

@@ -297,9 +297,10 @@ fn draft(
         let sends = shown.tool.is(Send) && !shown.tool.is(Execute);
         let may_send = shown.unless.is_some() && (sends || amount.is_some());
         if may_send || shown.treatment == ToolTreatment::ApprovalAfterReading {
-            let mut destinations = known.destinations.filter(|_| checked < CHECKED_TOOLS_MAX);
+            let mut destinations =
+                if checked < CHECKED_TOOLS_MAX { known.destinations } else { None };
             // The budget has tested the amount, which need not be a known value too.
-            let amount = amount.filter(|_| may_send);
+            let amount = if may_send { amount } else { None };
             let check = destinations.as_mut().zip(amount);
             if let Some(check) = check.and_then(|(all, name)| all.arguments.get_mut(&name)) {
                 *check = DestinationCheck::Harmless;

@@ -228,7 +228,7 @@ pub(super) fn nfa_with(
     let bytes = nfa.as_ref().map_or(max, NFA::memory_usage);
     *made = made.saturating_add(bytes);
     // Every error here is a size limit: of the automaton, or of its state ids.
-    let nfa = nfa.ok().filter(|_| bytes <= limits.nfa_bytes_max);
+    let nfa = if bytes <= limits.nfa_bytes_max { nfa.ok() } else { None };
     nfa.ok_or(GoRegexError {
         at: 0,
         kind: GoRegexErrorKind::SizeLimit { max: limits.nfa_bytes_max },

@@ -75,7 +75,11 @@ impl AmountReading {
 fn in_smallest_units(part: Decimal) -> Option<u128> {
     let (is_negative, coefficient, exponent) = part.parts();
     let power = u32::try_from(exponent.checked_add(SUM_DECIMALS.into())?).ok()?;
-    u128::from(coefficient).checked_mul(10_u128.checked_pow(power)?).filter(|_| !is_negative)
+    if is_negative {
+        None
+    } else {
+        u128::from(coefficient).checked_mul(10_u128.checked_pow(power)?)
+    }
 }
 
 impl AmountTest {

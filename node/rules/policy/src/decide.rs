@@ -199,9 +199,9 @@ pub(crate) fn left_open(
     let limit = plan.limit;
     let open =
         Deferred { rule, indeterminate, seen, ask, values, limit, marked: None, check: None };
-    match plan.subject.as_deref().filter(|_| !indeterminate) {
-        Some(subject) => with_subject(open, subject, arguments),
-        None => Some(open),
+    match plan.subject.as_deref() {
+        Some(subject) if !indeterminate => with_subject(open, subject, arguments),
+        _ => Some(open),
     }
 }
 
@@ -342,7 +342,9 @@ fn first_matching(
             matching_elements(rule, arguments, inputs, &mut |_, row| {
                 (matches, doubtful) = (true, doubtful.or(row));
             });
-            matches.then_some(())?;
+            if !matches {
+                return None;
+            }
         }
         let (rule, indeterminate) = doubtful.map_or((rule.row, false), |row| (row, true));
         Some(Cause::Rule { rule, indeterminate })

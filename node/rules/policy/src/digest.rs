@@ -153,14 +153,14 @@ fn add(hasher: &mut Sha256, part: DocumentPart, value: Value<'_>) {
         Kind::Bool => hasher.update(b"f"),
         Kind::Number => {
             let text = value.number_text().unwrap_or_default();
-            match NumberReading::of(text).exact().filter(|_| part != DocumentPart::InCall) {
-                Some(number) => {
+            match NumberReading::of(text).exact() {
+                Some(number) if part != DocumentPart::InCall => {
                     let (negative, coefficient, exponent) = number.parts();
                     hasher.update(if negative { b"-" } else { b"+" });
                     hasher.update(coefficient.to_be_bytes());
                     hasher.update(exponent.to_be_bytes());
                 }
-                None => add_text(hasher, b'n', text),
+                _ => add_text(hasher, b'n', text),
             }
         }
         Kind::String => add_text(hasher, b's', &value.as_str().unwrap_or_default()),

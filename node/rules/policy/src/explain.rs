@@ -145,7 +145,10 @@ impl Policy {
             !path.has_every() && matches!(read(arguments, &path.steps), Found::Absent)
         };
         let path = &conditions.into_iter().find(|(row, _)| *row == rule)?.1.path;
-        let name = path.text.strip_prefix("args.").filter(|_| is_missing(path))?;
+        let name = path.text.strip_prefix("args.")?;
+        if !is_missing(path) {
+            return None;
+        }
         Some(format!("The argument `{name}` is missing."))
     }
 

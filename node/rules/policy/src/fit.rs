@@ -272,7 +272,9 @@ fn better(best: Option<PathFit>, new: PathFit) -> PathFit {
             Some(PathFit::Undeclared { step, declared: mut names }),
             PathFit::Undeclared { step: new_step, declared },
         ) if new_step <= step => {
-            names.extend(declared.into_iter().filter(|_| new_step == step));
+            if new_step == step {
+                names.extend(declared.into_iter());
+            }
             PathFit::Undeclared { step, declared: names }
         }
         (Some(best @ PathFit::OtherType { .. }), PathFit::Undeclared { .. }) => best,

@@ -128,7 +128,7 @@ impl InputTest {
             (Input::EachGroup, InputCheck::Passes(test)) => {
                 let giving = |result| all().find(|group| text_passes(test, group) == result);
                 let found = giving(Some(!self.needs_all)).or_else(|| giving(None));
-                deciding.extend(found.or_else(|| all().next().filter(|_| self.needs_all)));
+                deciding.extend(found.or_else(|| if self.needs_all { all().next() } else { None }));
             }
             (Input::Groups, _) => {
                 let mut sent = BTreeSet::new();

@@ -63,7 +63,7 @@ impl ValueTest {
 
     /// Adds a value, or an unreadable one for `None`. Breaks once there are too many.
     pub(crate) fn add(&mut self, value: Option<Value<'_>>) -> ControlFlow<()> {
-        let set = self.sets.first().filter(|_| self.values.len() <= TESTED_VALUES);
+        let set = if self.values.len() <= TESTED_VALUES { self.sets.first() } else { None };
         let Some(kind) = set.map(|set| set.kind) else {
             return ControlFlow::Break(());
         };
@@ -71,7 +71,8 @@ impl ValueTest {
             value.is_str("") || (value.kind() == Kind::Array && value.is_empty())
         };
         // One unreadable value stands for all that are over the limit.
-        match value.filter(|_| self.values.len() < TESTED_VALUES) {
+        let value = if self.values.len() < TESTED_VALUES { value } else { None };
+        match value {
             // Models fill in optional arguments, such as `cc`, with an empty value.
             Some(value) if kind == ValueKind::Email && is_empty(value) => {}
             Some(value) => self.values.push(TestedValue::of(kind, value)),

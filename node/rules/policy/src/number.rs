@@ -109,7 +109,9 @@ impl Decimal {
     /// Fast path for the common case: only digits, and too few to exceed [`INTEGER_MAX`].
     #[inline]
     fn of_digits(text: &str) -> Option<Self> {
-        (text.len() <= INTEGER_MAX.ilog10() as usize).then_some(())?;
+        if text.len() > INTEGER_MAX.ilog10() as usize {
+            return None;
+        }
         let mut coefficient = text.bytes().try_fold(0, |whole: u64, byte| {
             byte.is_ascii_digit().then(|| whole * 10 + u64::from(byte - b'0'))
         })?;

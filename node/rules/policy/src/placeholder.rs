@@ -10,7 +10,11 @@ pub fn placeholders(text: &str) -> impl Iterator<Item = &str> {
             return None;
         }
         if let Some(inner) = rest.strip_prefix("${").or_else(|| rest.strip_prefix("{{")) {
-            return name(inner.trim_start_matches([' ', '.'])).filter(|_| last_brace > Some(at));
+            return if last_brace > Some(at) {
+                name(inner.trim_start_matches([' ', '.']))
+            } else {
+                None
+            };
         }
         // `$filter` and `$ref` are ordinary names.
         let inner = rest.strip_prefix("$(").or_else(|| rest.strip_prefix('$'))?;

@@ -265,7 +265,7 @@ impl<'p> Inspection<'p> {
             None => (Delivery::Withheld(UNREADABLE.into()), 0),
         };
         let finds = searches.iter().filter(|search| search.count > 0);
-        let unchanged = json.filter(|_| delivery == Delivery::Unchanged);
+        let unchanged = if delivery == Delivery::Unchanged { json } else { None };
         FilterOutcome {
             labels_place: unchanged.and_then(|json| LabelsInsertionPoint::of(json.root())),
             delivery,

@@ -324,7 +324,7 @@ impl Policy {
     ) -> TracedStep<'p, 'd> {
         let only = own.and_then(|plan| plan.only.as_ref());
         let stranger = only.zip(arguments).and_then(|(only, arguments)| stranger(only, arguments));
-        let row = only.filter(|_| stranger.is_some()).map(|only| only.row);
+        let row = if stranger.is_some() { only.map(|only| only.row) } else { None };
         TracedStep {
             stranger,
             ..plain(TraceStep::Only, row.is_some(), row.is_some() && row == decides)
@@ -402,10 +402,10 @@ impl Policy {
         };
         let pointer = self.rules().get(rule.row as usize).map_or("", |row| &*row.pointer);
         TracedRule {
-            pointer: pointer
-                .rsplit_once("/conditions/")
-                .filter(|_| !conditions.is_empty())
-                .map_or(pointer, |(rule, _)| rule),
+            pointer: match pointer.rsplit_once("/conditions/") {
+                Some((rule, _)) if !conditions.is_empty() => rule,
+                _ => pointer,
+            },
             denies,
             decides: decides == Some(rule.row) || conditions.iter().any(|one| one.decides),
             each,

@@ -30,8 +30,10 @@ impl TrustedField {
     fn values(&self, data: Value<'_>, owner: Option<&str>) -> BTreeSet<String> {
         let mut values = BTreeSet::new();
         let mut add = |field: Option<Value<'_>>| {
-            let keys = field.filter(|_| self.takes_keys).into_iter().flat_map(Value::entries);
-            let all = keys.map(|(key, _)| key).chain(field.filter(|_| !self.takes_keys));
+            let object = if self.takes_keys { field } else { None };
+            let keys = object.into_iter().flat_map(Value::entries);
+            let field = if self.takes_keys { None } else { field };
+            let all = keys.map(|(key, _)| key).chain(field);
             let room = TRUSTED_VALUES.saturating_sub(values.len());
             values.extend(all.filter_map(|value| self.set.kind.read(value)).take(room));
             ControlFlow::Continue(())

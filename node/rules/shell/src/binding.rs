@@ -175,7 +175,8 @@ impl<'a> ArgumentBinding<'a> {
             }
             let name = format!("-{letter}");
             let end = at + letter.len_utf8();
-            match flags.listed.get(&name).filter(|_| letter != '-') {
+            let listed = if letter == '-' { None } else { flags.listed.get(&name) };
+            match listed {
                 Some(ListedFlag { value: Some(slot), .. }) if end < known.len() => {
                     let attached = word.text.get(end..).unwrap_or_default();
                     if attached.starts_with('=') && !slot.is_any_text() {

@@ -81,7 +81,7 @@ impl BlockedCommand {
             self.marks.push((EntryMark::Subcommands(slot), is_wanted));
             return Ok(Some(()));
         }
-        let valued = term.find("=<").filter(|_| term.starts_with('-'));
+        let valued = if term.starts_with('-') { term.find("=<") } else { None };
         let (flags, value) = valued.and_then(|at| term.split_at_checked(at)).unwrap_or(("", term));
         let flags = Vec::from_iter(flags.split_terminator('|').map(String::from));
         let slot = parse(if flags.is_empty() { value } else { value.trim_start_matches('=') })?;

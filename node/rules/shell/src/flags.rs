@@ -128,7 +128,9 @@ impl<'a> KnownFlags<'a> {
             };
             let value = attached.map(|text| ShellWord { text, ..*word });
             let value = value.or_else(|| rest.next().copied());
-            found.extend(value.filter(|_| names.contains(&name)));
+            if names.contains(&name) {
+                found.extend(value);
+            }
         }
         found
     }

@@ -106,10 +106,13 @@ impl ShellCheck<'_> {
         if self.is_windows {
             // A colon after the drive's is read as in `HEAD:a`, and both sides are checked.
             let is_read = access == PathAccess::Read;
-            let text = word.text.strip_prefix(':').filter(|_| is_read).unwrap_or(word.text);
+            let text = match word.text.strip_prefix(':') {
+                Some(found) if is_read => found,
+                _ => word.text,
+            };
             let colon = text.rfind(':').filter(|at| *at > 1 && is_read);
             let file = colon.and_then(|at| text.get(..at)).unwrap_or(text);
-            inner = inner.filter(|_| colon.is_some());
+            inner = if colon.is_some() { inner } else { None };
             let path = from_windows_path(file);
             respelt = Some(path.map_err(|_| unknown(word.source, "may name another file"))?);
         }

@@ -230,7 +230,7 @@ impl<'a> ScriptWalk<'a> {
         for part in prefix.chain(command.word_or_name.iter().map(Ok)).chain(suffix) {
             let part = part?;
             let source = self.script.item(&part.value)?.word().source;
-            let name = assigned_name(source).filter(|_| words.is_empty());
+            let name = if words.is_empty() { assigned_name(source) } else { None };
             // Assignments see each other, but the command's own words do not see them.
             let seen = if name.is_some() { &state } else { before };
             let (role, word) = self.item(part, seen, name.is_some())?;
@@ -261,7 +261,8 @@ impl<'a> ScriptWalk<'a> {
             (false, ..) => {}
         }
         // zsh joins several inputs, and bash takes the last.
-        let stdin = inputs.pop().flatten().filter(|_| inputs.is_empty() && !is_piped);
+        let last_input = inputs.pop().flatten();
+        let stdin = if inputs.is_empty() && !is_piped { last_input } else { None };
         let call = ExecutableCall {
             words: &Vec::from_iter(words.iter().map(ExpandedWord::word)),
             stdin: stdin.as_ref().map(ExpandedWord::word),

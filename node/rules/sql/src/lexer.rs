@@ -43,7 +43,7 @@ pub(crate) fn tokenize(
 
 /// The objection to the token at this location.
 pub(crate) fn unexpected(text: &str, at: Location) -> SqlObjection {
-    let offset = usize::try_from(at.column).ok().filter(|_| at.line != 0);
+    let offset = if at.line == 0 { None } else { usize::try_from(at.column).ok() };
     SqlObjection::syntax(offset.map_or("", |offset| after(text, offset)))
 }
 

@@ -70,7 +70,7 @@ impl QueryScope {
             && may_lose_ctes(query);
         Self {
             cte_count: query.with.as_ref().map_or(0, |with| with.cte_tables.len()),
-            ctes: names.zip(0..).filter(|_| !hides_nothing).collect(),
+            ctes: if hides_nothing { BTreeMap::new() } else { names.zip(0..).collect() },
             is_recursive: query.with.as_ref().is_some_and(|with| with.recursive),
             is_wrapper: matches!(*query.body, SetExpr::Query(_)),
             ..Self::default()

@@ -125,7 +125,7 @@ impl SqlVisitor<'_> {
     }
 
     fn supported_if(&self, is_supported: bool) -> Result<(), SqlObjection> {
-        is_supported.then_some(()).ok_or_else(|| self.unsupported())
+        if is_supported { Ok(()) } else { Err(self.unsupported()) }
     }
 
     fn part(&self, part: &Ident) -> Result<String, SqlObjection> {

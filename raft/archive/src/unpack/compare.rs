@@ -25,8 +25,10 @@ impl Unpacking<'_> {
         let retained = self.first_retained(state.unwrap_or(&empty))?;
         self.payloads(retained, tell)?;
         tell("comparing the payloads, keys and states with the records");
-        let with_keys = state.filter(|_| !self.keys.is_empty());
-        if let Some((at, state)) = unpacked.state.zip(with_keys).filter(|_| unpacked.is_legacy) {
+        let with_keys = if self.keys.is_empty() { None } else { state };
+        if let Some((at, state)) = unpacked.state.zip(with_keys)
+            && unpacked.is_legacy
+        {
             self.compare_private_rows(at, state);
         }
         let first = retained.max(unpacked.first_record).max(self.required.pruned_before);
@@ -101,7 +103,10 @@ impl Unpacking<'_> {
 
 /// The grant and the day of an intent's key. A call's ID begins with its time in milliseconds.
 fn day_key_of(record: &RecordView<'_>) -> Option<(String, u64)> {
-    let call = record.call.filter(|_| record.kind == RecordKind::Intent)?.raw();
+    if record.kind != RecordKind::Intent {
+        return None;
+    }
+    let call = record.call?.raw();
     let millis = u64::from_str_radix(&call.get(..13)?.replace('-', ""), 16).ok()?;
     Some((record.grant?.decode().into_owned(), millis / (DAY_US / 1_000)))
 }

@@ -88,9 +88,9 @@ impl Unpacking<'_> {
         if !is_read {
             self.unrecorded.push(key.to_owned());
         }
-        match unreadable.first().filter(|_| unreadable.len() >= UNREADABLE_STARTS_MAX) {
-            Some(newest) => Err(newest.clone().into()),
-            None => Ok(is_read),
+        match unreadable.first() {
+            Some(newest) if unreadable.len() >= UNREADABLE_STARTS_MAX => Err(newest.clone().into()),
+            _ => Ok(is_read),
         }
     }
 
@@ -139,8 +139,9 @@ impl Unpacking<'_> {
             let mut row = Vec::new();
             let read = id.content.read(&*self.archive.store, object, id.bytes_max());
             let read = read.and_then(|content| {
-                let take =
-                    |key: &[u8], value: &[u8]| row.extend(value.iter().filter(|_| key == HEAD_ROW));
+                let take = |key: &[u8], value: &[u8]| {
+                    row.extend(if key == HEAD_ROW { value.iter() } else { None })
+                };
                 Ok(content.each_row(take).map(drop)?)
             });
             if note_problem(read, &mut self.problems)?.is_none()
@@ -199,15 +200,18 @@ impl Unpacking<'_> {
         let stored = BTreeMap::from_iter(self.keys.shards());
         let mut is_whole = shards.is_empty() || !self.keys.is_empty();
         // An auditor's copy has no erasable objects at all.
-        for id in shards.into_iter().filter(|_| !self.keys.is_empty()) {
-            let missing = || ObjectFault::Missing.of(&self.keys.shard_key(id));
-            let object = stored.get(&id).ok_or_else(|| missing().into());
-            let read = object.and_then(|object| {
-                let content = id.read(self.keys.store(), object, PART_BYTES_MAX)?;
-                let take = |key: &[u8], value: &[u8]| drop(rows.insert(key.into(), value.into()));
-                Ok(content.each_row(take).map(drop)?)
-            });
-            is_whole &= note_problem(read, &mut self.problems)?.is_some();
+        if !self.keys.is_empty() {
+            for id in shards.into_iter() {
+                let missing = || ObjectFault::Missing.of(&self.keys.shard_key(id));
+                let object = stored.get(&id).ok_or_else(|| missing().into());
+                let read = object.and_then(|object| {
+                    let content = id.read(self.keys.store(), object, PART_BYTES_MAX)?;
+                    let take =
+                        |key: &[u8], value: &[u8]| drop(rows.insert(key.into(), value.into()));
+                    Ok(content.each_row(take).map(drop)?)
+                });
+                is_whole &= note_problem(read, &mut self.problems)?.is_some();
+            }
         }
         Ok(LoadedRows { rows, state, secrets: is_whole.then_some(state), is_legacy: false })
     }

@@ -90,7 +90,7 @@ impl PointWriter {
         state: &State,
         changed: Option<ChangedRows>,
     ) -> Result<(), ArchiveError> {
-        let changed = changed.filter(|_| self.chain.is_some());
+        let changed = if self.chain.is_some() { changed } else { None };
         let open_chain = self.chain.filter(|chain| chain.points_left > 0);
         let is_current = changed.as_ref().is_some_and(|rows| !rows.has_news());
         if is_current && open_chain.is_some() && !self.shards.has_lost_shards() {
@@ -161,9 +161,12 @@ impl PointWriter {
     /// Deletes what the newest point has replaced, if a checkpoint of `archived` records covers it.
     pub fn delete_replaced(&self, keys: &KeyWriter, archived: u64) -> Result<(), ArchiveError> {
         let is_archived = self.recorded_at.is_some_and(|record| record < archived);
-        let Some(chain) = self.chain.filter(|_| is_archived) else {
+        let Some(chain) = self.chain else {
             return Ok(());
         };
+        if !is_archived {
+            return Ok(());
+        }
         keys.delete_replaced(chain.last.content.size, &BTreeSet::from_iter(self.shards.ids()))
     }
 }

@@ -19,7 +19,7 @@ impl LockId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_id = text.len() == ID_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-        u32::from_str_radix(text, 16).ok().filter(|_| is_id).map(Self)
+        if is_id { u32::from_str_radix(text, 16).ok().map(Self) } else { None }
     }
 }
 

@@ -22,7 +22,10 @@ impl ScimId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_id = text.len() == 32 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
-        let number = u128::from_str_radix(text, 16).ok().filter(|_| is_id)?;
+        let number = u128::from_str_radix(text, 16).ok()?;
+        if !is_id {
+            return None;
+        }
         Some(Self(number.to_be_bytes()))
     }
 }

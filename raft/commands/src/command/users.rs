@@ -33,7 +33,7 @@ impl UserId {
             && digits.len() == ID_DIGITS
             && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
         let number = u64::from_str_radix(digits, 16).ok();
-        number.filter(|_| is_id).map(Self)
+        if is_id { number.map(Self) } else { None }
     }
 }
 

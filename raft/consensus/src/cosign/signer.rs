@@ -130,9 +130,12 @@ impl Signer {
             return Ok(());
         };
         let log = self.options.log_key.key_at(sealed.size);
-        let Some(log) = log.filter(|_| !self.diverged) else {
+        let Some(log) = log else {
             return Ok(());
         };
+        if self.diverged {
+            return Ok(());
+        }
         let checkpoint =
             Checkpoint { origin: log.name().to_owned(), size: sealed.size, root: sealed.root };
         // The checkpoint to sign must be exactly the one that the state sealed.

@@ -283,9 +283,12 @@ impl PayloadRepair {
             return run;
         }
         for node in (shared.sources.members)() {
-            let Some((file, span)) = span_of(&run).filter(|_| !self.silent.contains(&node)) else {
+            let Some((file, span)) = span_of(&run) else {
                 continue;
             };
+            if self.silent.contains(&node) {
+                continue;
+            }
             let length = span.end - span.start;
             let Some(bytes) = shared.sources.read(node, file, span.start, length).await else {
                 self.silent.insert(node);

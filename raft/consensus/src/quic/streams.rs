@@ -371,7 +371,7 @@ async fn write_all(
             return;
         }
         for message in messages.drain(..) {
-            let length = length(&message).filter(|_| message.len() <= limit(urgency));
+            let length = if message.len() <= limit(urgency) { length(&message) } else { None };
             let Some(length) = length else {
                 let bytes = message.len();
                 let limit = limit(urgency);

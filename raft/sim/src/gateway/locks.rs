@@ -18,9 +18,12 @@ impl Gateway {
             sleep(Duration::from_millis(rng.between(1, 900))).await;
             let (version, now) = self.cluster.read(|state| (state.version(), state.now()));
             let grants = self.live_grants();
-            let Some(grant) = rng.pick(&grants).filter(|_| version >= LOCKS) else {
+            let Some(grant) = rng.pick(&grants) else {
                 continue;
             };
+            if version < LOCKS {
+                continue;
+            }
             // The run's last grant has no user, and only calls server 0, so no lock matches it.
             let user = self.cluster.read(|state| state.grant_history(&grant.id)?.user);
             let mut target = match rng.below(3) {

@@ -21,9 +21,12 @@ impl Gateway {
             let mut grants = self.live_grants();
             grants.retain(Grant::has_token);
             let is_known = self.cluster.read(State::version) >= GRANT_PARTS;
-            let Some(whole) = rng.pick(&grants).filter(|_| is_known) else {
+            let Some(whole) = rng.pick(&grants) else {
                 continue;
             };
+            if !is_known {
+                continue;
+            }
             let actor = "sim".to_owned();
             let grant = whole.id;
             let server = workload::server_id(rng.below(SERVERS));

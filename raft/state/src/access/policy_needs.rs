@@ -45,9 +45,12 @@ pub(super) fn asks_any_approver(text: &str) -> bool {
 #[must_use]
 pub fn needed_capture(text: &str, cluster: CaptureLevel) -> TeamCapture {
     let document = parsed(text);
-    let Some(audit) = document.get("audit").filter(|_| cluster > CaptureLevel::None) else {
+    let Some(audit) = document.get("audit") else {
         return TeamCapture::Cluster;
     };
+    if cluster <= CaptureLevel::None {
+        return TeamCapture::Cluster;
+    }
     let is_lower = |fields: &Value| {
         let has = |field, word: &str| fields.get(field).is_some_and(|it| it == word);
         has("level", "keys")

@@ -59,7 +59,9 @@ impl State {
         user: &str,
     ) -> CommandStepResult {
         self.check_approver_removable(user)?;
-        if let Some(role) = self.role_assignment_of(user).filter(|_| !self.is_sso_role(user)) {
+        if let Some(role) = self.role_assignment_of(user)
+            && !self.is_sso_role(user)
+        {
             let removal = AccessRemoval {
                 access: RemovedAccess::Role(UserKey::of(&role.user).into()),
                 time: entry.t,

@@ -27,7 +27,7 @@ impl State {
     /// How much less than the cluster's setting a policy may capture.
     #[must_use]
     pub fn allowed_capture(&self, policy: &str) -> TeamCapture {
-        let team = self.team_of_policy(policy).filter(|_| self.version() >= RELEASE_2_0);
+        let team = if self.version() >= RELEASE_2_0 { self.team_of_policy(policy) } else { None };
         team.map_or(TeamCapture::Any, |team| self.team_reach(team).capture)
     }
 

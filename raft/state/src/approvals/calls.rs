@@ -54,7 +54,11 @@ impl ApprovalRequest {
     /// Why the request is void. Earlier releases did not store that.
     #[must_use]
     pub fn void_reason(&self) -> Option<&str> {
-        self.terms.as_ref()?.message.as_deref().filter(|_| self.status == ApprovalStatus::Void)
+        if self.status == ApprovalStatus::Void {
+            self.terms.as_ref()?.message.as_deref()
+        } else {
+            None
+        }
     }
 
     pub(crate) fn used_by(&self) -> Option<CallId> {
@@ -256,7 +260,9 @@ impl State {
                 self.described_record(entry, event, &fields);
             }
         }
-        if let Some(proof) = review.owner.filter(|_| approves) {
+        if let Some(proof) = review.owner
+            && approves
+        {
             let fields = (Vec::new(), describe::single("authentication", proof.name()));
             let event = AdminEvent {
                 actor: user,
@@ -290,8 +296,10 @@ impl State {
             if self.has_enough_votes(&request) {
                 request.status = ApprovalStatus::Approved;
                 request.leave_time_to_call(entry.t);
-                for values in review.remember.into_iter().filter(|_| request.options.remembers) {
-                    self.remember(entry, user, ValueSource::Approval(request.call), values);
+                if request.options.remembers {
+                    for values in review.remember.into_iter() {
+                        self.remember(entry, user, ValueSource::Approval(request.call), values);
+                    }
                 }
             }
         }

@@ -282,7 +282,7 @@ impl State {
     /// Whether the team's own administrators could not make this change, and so its approvers
     /// cannot approve it. Its author is then a central administrator who acts for the team.
     fn is_beyond_team(&self, request: &ChangeRequest) -> bool {
-        let team = request.team_name().filter(|_| self.version() >= RELEASE_1_2);
+        let team = if self.version() >= RELEASE_1_2 { request.team_name() } else { None };
         team.is_some_and(|team| self.check_team_change(team, &request.change) == Ok(true))
     }
 

@@ -171,7 +171,10 @@ impl State {
             ObjectKind::Policy => digest(&(self.policy(name)?.digest, self.team_of_policy(name))),
             ObjectKind::Retention => digest(&self.retention_us()),
             ObjectKind::Role => {
-                let role = self.role_assignment_of(name).filter(|_| !self.is_sso_role(name))?;
+                let role = self.role_assignment_of(name)?;
+                if self.is_sso_role(name) {
+                    return None;
+                }
                 let limits = (self.role_servers(name), self.further_roles(name));
                 digest(&(role.role, role.expires.0, limits))
             }

@@ -86,8 +86,10 @@ impl State {
             }
             let displaced =
                 Vec::from_iter(displaced.iter().filter_map(|id| self.request(id)).cloned());
-            for old in displaced.iter().filter(|_| self.version() >= RELEASE_1_2) {
-                self.record_displacement(entry, old, &request.id);
+            if self.version() >= RELEASE_1_2 {
+                for old in displaced.iter() {
+                    self.record_displacement(entry, old, &request.id);
+                }
             }
             self.void(entry, displaced, "newer requests have displaced it");
         }

@@ -109,7 +109,7 @@ impl State {
         };
         let server_name = self.server(&grant.server).map(|server| server.name.clone());
         let server = (grant.server != ServerId::ALL).then(|| text::server(&grant.server));
-        let parent = self.parent_of(id).filter(|_| grant.is_part());
+        let parent = if grant.is_part() { self.parent_of(id) } else { None };
         let parent = parent.map(|parent| text::grant(&parent.id));
         let status = grant.revoked_at.map_or("active", |_| "revoked");
         let mut fields = Vec::from([

@@ -59,8 +59,10 @@ impl State {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let keys = self.erasable(self.grants_of_user(id), period);
         let holder = SetHolder::User(id);
-        let user = self.user(&id).filter(|_| !keys.is_empty() || self.holder_key(holder).is_some());
-        let user = user.ok_or(CommandResult::NotFound)?;
+        let user = self.user(&id).ok_or(CommandResult::NotFound)?;
+        if keys.is_empty() && self.holder_key(holder).is_none() {
+            return Err(CommandResult::NotFound);
+        }
         within("day keys", keys.len(), limits::ERASED_KEYS)?;
         if keys.iter().any(|(grant, day)| self.hold_on(grant, *day).is_some()) {
             return Err(Rejection::Held.into());

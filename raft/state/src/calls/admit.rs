@@ -362,7 +362,9 @@ impl State {
             };
             let verdict = (RecordedDecision::Allow, request.as_deref());
             let index = self.intent_record(entry, recorded, element, verdict, &new, false);
-            if let Some(id) = request.filter(|_| !planted::is(Bug::KeepApproval)) {
+            if let Some(id) = request
+                && !planted::is(Bug::KeepApproval)
+            {
                 self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
             }
             self.charge_large_payload(entry, recorded.parts, element.call);
@@ -542,9 +544,11 @@ impl State {
     ) -> audit::record::RecordedContext<'a> {
         let context = parts.context(call);
         let is_hook = server.upstream.is_hooks();
-        let announced = context
-            .filter(|_| !is_hook)
-            .and_then(|it| self.announced_conversation(&parts.asked.intent.grant, it));
+        let announced = if is_hook {
+            None
+        } else {
+            context.and_then(|it| self.announced_conversation(&parts.asked.intent.grant, it))
+        };
         audit::record::RecordedContext {
             conversation: announced.or_else(|| context?.conversation.as_deref()),
             tool_call_id: context.and_then(|it| it.tool_call.as_deref()),

@@ -137,7 +137,10 @@ impl State {
         grant: &GrantId,
         context: &CallContext,
     ) -> Option<&str> {
-        let id = context.tool_call.as_ref().filter(|_| !self.hooks.facts.is_empty())?;
+        let id = context.tool_call.as_ref()?;
+        if self.hooks.facts.is_empty() {
+            return None;
+        }
         let key = HookKey::new(HookFactKind::Conversation, self.holder_of(grant)?, id.as_bytes());
         match self.hook_fact(&key)? {
             HookFact::Conversation(conversation) => Some(conversation),

@@ -210,9 +210,12 @@ impl State {
         labels: &[Label],
         bytes: u64,
     ) {
-        let Some(grant) = self.grants.get(grant).filter(|_| !labels.is_empty() && bytes > 0) else {
+        let Some(grant) = self.grants.get(grant) else {
             return;
         };
+        if labels.is_empty() || bytes <= 0 {
+            return;
+        }
         let since = self.next_index(entry);
         let hour = hour_of(entry.t);
         let account = self.account_of(grant);
@@ -257,14 +260,19 @@ impl State {
     /// For a call that was never sent, subtracts the 1 that admission added, unless the counter was
     /// reset since.
     pub(crate) fn refund_seen(&mut self, entry: &mut Entry, open: &OpenCall, labels: &[Label]) {
-        let Some(grant) = self.grants.get(&open.grant).filter(|_| !labels.is_empty()) else {
+        let Some(grant) = self.grants.get(&open.grant) else {
             return;
         };
+        if labels.is_empty() {
+            return;
+        }
         let account = self.account_of(grant);
         self.tools.change_sums(entry, account, Vec::new(), |sum| {
             let has_it = sum.since <= open.index && labels.iter().any(|label| label == sum.label);
             let of_hour = sum.bytes.get_mut(hours_between(hour_of(open.admitted), sum.hour));
-            if let Some(bytes) = of_hour.filter(|_| has_it) {
+            if let Some(bytes) = of_hour
+                && has_it
+            {
                 *bytes = bytes.saturating_sub(1);
             }
         });

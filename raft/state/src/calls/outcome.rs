@@ -104,7 +104,9 @@ impl State {
         }
         let open = self.open.get(&outcome.call).cloned();
         let ended = self.outcome(entry, outcome, said);
-        if let Some(open) = open.filter(|_| !is_refunded(outcome)) {
+        if let Some(open) = open
+            && !is_refunded(outcome)
+        {
             if let Some(task) = &said.task {
                 self.note_task(entry, &open, task, outcome.bytes);
             }

@@ -53,7 +53,7 @@ impl ToolTables {
             let all = &self.task_policies;
             let bytes: usize = all.values().map(|policy| policy.text.len()).sum();
             let is_full = all.len() >= limits::POLICIES || bytes > limits::TASK_POLICIES_BYTES;
-            let oldest = all.values().min_by_key(|policy| policy.kept).filter(|_| is_full);
+            let oldest = if is_full { all.values().min_by_key(|policy| policy.kept) } else { None };
             let Some(digest) = oldest.map(|policy| policy.digest) else {
                 return;
             };
@@ -117,8 +117,11 @@ impl State {
         element: &'a Element,
     ) -> Option<&'a str> {
         element.tool.as_deref().or_else(|| {
-            let task =
-                self.task_of(parts, element.call).filter(|_| element.method != "tasks/cancel");
+            let task = if element.method == "tasks/cancel" {
+                None
+            } else {
+                self.task_of(parts, element.call)
+            };
             task?.tool.as_deref()
         })
     }

@@ -143,7 +143,8 @@ fn is_same_grant(old: &Grant, put: &GrantPut) -> bool {
 
 fn check_put(team: &mut TeamCheck<'_>, put: &GrantPut) -> TeamCheckResult {
     let old = team.state.grant(&put.grant);
-    let new_policy = put.policy.as_ref().filter(|_| old.is_none_or(|old| old.policy != put.policy));
+    let new_policy =
+        if old.is_none_or(|old| old.policy != put.policy) { put.policy.as_ref() } else { None };
     new_policy.map_or(Ok(()), |name| team.policy(name))?;
     let Some(old) = old else {
         team.may_name(&put.label)?;

@@ -30,7 +30,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
             LockCommand::Add { actor, terms } | LockCommand::AddForName { actor, terms, .. } => {
                 team.claim(actor, TeamObject::Lock(terms.id));
                 let is_own = terms.target.server.is_some_and(|id| team.server(id).is_ok());
-                is_own.then_some(()).ok_or(TeamFault::LockServer)
+                if is_own { Ok(()) } else { Err(TeamFault::LockServer) }
             }
             LockCommand::SetEnd { id, .. } | LockCommand::Remove { id, .. } => team.lock(*id),
             LockCommand::BreakGlass { .. } | LockCommand::Restore { .. } => Err(TeamFault::Central),

@@ -74,8 +74,10 @@ pub(super) const POLICY: KindRules = KindRules {
 /// A baseline describes it with its policy.
 pub(super) const SHADOW: KindRules = KindRules {
     digest: Some(|state| {
-        let shadows = state.shadows().filter(|_| state.version() >= STALE_CHANGES);
-        shadows.map(|shadow| encode(&("shadow", &shadow.name, shadow.digest))).collect()
+        if state.version() < STALE_CHANGES {
+            return Vec::new();
+        }
+        state.shadows().map(|shadow| encode(&("shadow", &shadow.name, shadow.digest))).collect()
     }),
     baseline: BaselinePart::Absent,
     has_managed: Some(|state, name| state.shadow(name).is_some()),

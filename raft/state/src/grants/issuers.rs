@@ -52,7 +52,7 @@ impl TrustedIssuer {
             && (&old.issuer, old.usage, &old.audience) == (&new.issuer, new.usage, &new.audience)
             && old.max_lifetime_seconds <= new.max_lifetime_seconds
             && old.rules_of(subject).all(|rule| new_rules.next() == Some(rule));
-        self.subjects.get(subject).copied().filter(|_| is_kept)
+        if is_kept { self.subjects.get(subject).copied() } else { None }
     }
 
     /// The settings as JSON, without the parts of a URL that may be secret, and their digest.
@@ -111,7 +111,7 @@ impl State {
     #[must_use]
     pub fn acting_user<'s>(&'s self, grant: &'s Grant) -> Option<&'s str> {
         let is_personal = self.token_holder(grant).issuer().is_none();
-        grant.owner.as_deref().filter(|_| is_personal)
+        if is_personal { grant.owner.as_deref() } else { None }
     }
 
     /// Checks that a proof still holds, for a grant or one of its parts.

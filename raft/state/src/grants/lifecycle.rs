@@ -68,7 +68,8 @@ impl State {
         if let Some(grant) = holder.filter(|id| **id != put.grant).copied() {
             return CommandResult::LabelTaken { grant };
         }
-        let new_owner = put.owner.as_deref().filter(|_| old.is_none_or(|it| it.owner != put.owner));
+        let new_owner =
+            if old.is_none_or(|it| it.owner != put.owner) { put.owner.as_deref() } else { None };
         if let Some(Err(rejection)) = new_owner.map(|it| self.check_not_offboarded(&put.actor, it))
         {
             return rejection.into();
@@ -210,7 +211,9 @@ impl State {
             &(old, self.grant_fields(&id)),
             &AdminChange { actor, action, target, name, revision, before, after },
         );
-        if let Some(former) = former.filter(|_| self.has_parts(&id)) {
+        if let Some(former) = former
+            && self.has_parts(&id)
+        {
             self.update_parts(entry, actor, &former);
         }
         CommandResult::Put { revision, changed: true }

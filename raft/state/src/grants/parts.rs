@@ -136,7 +136,7 @@ impl State {
         grant: &'s Grant,
     ) -> impl Iterator<Item = (Cow<'s, str>, &'s Grant)> {
         let row = self.parts.rows.get(&grant.id);
-        let server = self.server(&grant.server).filter(|_| row.is_none());
+        let server = if row.is_none() { self.server(&grant.server) } else { None };
         let own = server.map(|server| (default_prefix(&server.name), grant));
         let listed = row.into_iter().flat_map(|row| &row.parts);
         let listed = listed.filter_map(|(prefix, id)| Some((prefix.into(), self.grant(id)?)));
@@ -159,7 +159,7 @@ impl State {
     /// former parts.
     pub fn ids_under(&self, grant: GrantId) -> impl Iterator<Item = GrantId> {
         let has_token = self.grant(&grant).is_some_and(Grant::has_token);
-        let row = self.parts.rows.get(&grant).filter(|_| has_token);
+        let row = if has_token { self.parts.rows.get(&grant) } else { None };
         let parts = row.into_iter().flat_map(|row| &row.parts).map(|(_, id)| *id);
         core::iter::once(grant).chain(parts.filter(move |id| *id != grant))
     }
@@ -347,7 +347,9 @@ impl State {
             }
         }
         // A user who gains a server for which there is no room keeps their other servers.
-        if let Some(full) = refusal.filter(|_| ids.is_empty()) {
+        if let Some(full) = refusal
+            && ids.is_empty()
+        {
             return Err(full);
         }
         self.set_sso_parts(entry, &grant, ids)
@@ -368,7 +370,7 @@ impl State {
         let others = self.parts_of(&all).map(|(_, part)| part).filter(|it| it.server != server);
         // A hooks server needs a sign-in of its own.
         let is_mcp = self.server(&server).is_some_and(|it| !it.upstream.is_hooks());
-        let parts = others.chain(of(server).filter(|_| is_part && is_mcp));
+        let parts = others.chain(if is_part && is_mcp { of(server) } else { None });
         let most = self.limit(Bound::GrantServers).max;
         let ids = parts.take(most).map(|it| (it.id, it.server)).collect();
         drop(self.set_sso_parts(entry, &all, ids));
@@ -472,8 +474,10 @@ impl State {
             entry.touch(Row::Parts(id));
         }
         let parent = self.parts.parent_of.get(&id).copied();
-        let parent = parent.filter(|_| !self.has_day_keys(id));
-        if let Some(mut row) = parent.and_then(|parent| self.parts.remove(&parent)) {
+        if let Some(parent) = parent
+            && !self.has_day_keys(id)
+            && let Some(mut row) = self.parts.remove(&parent)
+        {
             row.parts.retain(|(_, part)| *part != id);
             entry.touch(self.parts.insert(row));
         }

@@ -134,7 +134,9 @@ impl State {
         ruling: &'r ShadowRuling,
     ) -> Option<ShadowDecision<'r>> {
         let (_, shadow) = self.evaluated_shadow(&self.stack_of(grant))?;
-        (shadow.digest == ruling.digest).then_some(())?;
+        if shadow.digest != ruling.digest {
+            return None;
+        }
         let decision = |rule: &ShadowRule| {
             let account = self.account_of(grant);
             let mut seen = rule.seen.iter();

@@ -63,8 +63,13 @@ impl ScimTables {
     pub(crate) fn insert(&mut self, record: ScimRecord) -> Row {
         Row::from(match record {
             ScimRecord::Setting(setting) => {
-                let mapping = setting.groups.iter().filter(|_| setting.is_enabled);
-                let mapping = mapping.map(|(group, name)| (UserKey::of(group), name.clone()));
+                let mapping = if setting.is_enabled {
+                    Vec::from_iter(setting.groups.iter())
+                } else {
+                    Vec::new()
+                };
+                let mapping =
+                    mapping.into_iter().map(|(group, name)| (UserKey::of(group), name.clone()));
                 self.mapping = mapping.collect();
                 self.index_mapping();
                 self.setting = Some(Arc::new(setting));
@@ -159,8 +164,8 @@ impl ScimTables {
 }
 
 pub(super) fn suspended_names(user: &ScimUser) -> impl Iterator<Item = UserKey> {
-    let names = user.names.iter().filter(|_| !user.profile.is_active);
-    names.map(|name| UserKey::of(name))
+    let names = if user.profile.is_active { &[] } else { &user.names[..] };
+    names.iter().map(|name| UserKey::of(name))
 }
 
 impl State {

@@ -94,7 +94,7 @@ impl State {
         let (used, unused): (Vec<_>, Vec<_>) =
             earlier.partition(|it| self.user_named(it).is_some());
         within("former names", used.len(), limits::SCIM_FORMER_NAMES)?;
-        let unused = unused.into_iter().filter(|_| !new.is_active);
+        let unused = if new.is_active { Vec::new() } else { unused };
         let earlier = used.into_iter().chain(unused);
         let earlier = earlier.take(limits::SCIM_FORMER_NAMES);
         Ok(core::iter::once(&new.user_name).chain(earlier).cloned().collect())

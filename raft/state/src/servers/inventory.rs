@@ -515,7 +515,7 @@ impl State {
     fn check_looked_at(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
         self.server(&server).ok_or(CommandResult::NotFound)?;
         let is_same = self.inventory_hash(server) == hash;
-        is_same.then_some(()).ok_or(CommandResult::Stale)
+        if is_same { Ok(()) } else { Err(CommandResult::Stale) }
     }
 
     pub(crate) fn accept_where(
@@ -663,7 +663,9 @@ impl State {
         for new in pins.tool.accepted.iter().chain(&pins.variants.accepted) {
             let mut old = stored.into_iter().flat_map(|tool| self.accepted_of(tool));
             let is_recorded = old.any(|old| old.hash == new.hash && old.text.is_some());
-            if let Some(text) = new.text.as_ref().filter(|_| !is_recorded) {
+            if let Some(text) = new.text.as_ref()
+                && !is_recorded
+            {
                 self.record_text(entry, "tool", &new.hash, text);
             }
         }

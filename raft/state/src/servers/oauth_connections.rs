@@ -220,7 +220,9 @@ impl State {
         let Credential { name, owner, .. } =
             self.credential_at(of).ok_or(CommandResult::NotFound)?.clone();
         let sso_user = owner.as_ref().and_then(|owner| self.sso_user(owner));
-        if let Some(sso_user) = sso_user.filter(|_| name == PROVIDER_TOKENS) {
+        if let Some(sso_user) = sso_user
+            && name == PROVIDER_TOKENS
+        {
             for grant in sso_user.grants.clone().into_values() {
                 self.end_sign_ins(entry, GATEWAY_ACTOR, grant, SignInEnd::Closed);
             }

@@ -70,7 +70,7 @@ impl ToolPins {
             || matches!(trust, ListTrust::Always | ListTrust::Pinned)
             || trust == ListTrust::First && is_main;
         let waiting = offered.or_else(|| take_from(&mut variants.waiting, &hash));
-        let stored = accepted.or_else(|| waiting.filter(|_| trust != ListTrust::Always));
+        let stored = accepted.or_else(|| if trust == ListTrust::Always { None } else { waiting });
         let definition = stored.unwrap_or(listed);
         self.forget_caller(digest);
         if caller.is_none() && !(is_main && is_accepted) {

@@ -68,7 +68,7 @@ impl<'a> TeamCheck<'a> {
     }
 
     pub(crate) fn may_name(&self, name: &str) -> TeamCheckResult {
-        is_name_of_team(self.name, name).then_some(()).ok_or(TeamFault::Name)
+        if is_name_of_team(self.name, name) { Ok(()) } else { Err(TeamFault::Name) }
     }
 
     /// Changes one of the team's objects, or creates one.
@@ -112,7 +112,7 @@ impl<'a> TeamCheck<'a> {
         self.own(&TeamObject::Lock(id))?;
         let server =
             self.state.lock(id).and_then(|lock| self.state.server(&lock.terms.target.server?));
-        let server = server.filter(|_| self.state.version() >= RELEASE_1_2);
+        let server = if self.state.version() >= RELEASE_1_2 { server } else { None };
         server.map_or(Ok(()), |server| self.server(server.id))
     }
 

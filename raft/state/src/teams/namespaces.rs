@@ -76,9 +76,12 @@ impl State {
         to: Option<&str>,
     ) -> Result<Vec<(PolicyMark, FormerNamespaces)>, TeamFault> {
         let is_carried = self.version() >= RELEASE_1_2 && self.team_of_policy(policy) != to;
-        let Some(end) = self.marks.last_expiry().filter(|_| is_carried) else {
+        let Some(end) = self.marks.last_expiry() else {
             return Ok(Vec::new());
         };
+        if !is_carried {
+            return Ok(Vec::new());
+        }
         let rows = self.marks_of_policy(policy).into_iter().map(|mark| {
             let mark = PolicyMark { policy: policy.into(), mark };
             let mut former = self.teams.former_marks.get(&mark).cloned().unwrap_or_default();

@@ -85,7 +85,7 @@ impl State {
         rules: &str,
     ) -> CommandStepResult {
         within("rules", rules.len(), limits::TEAM_RULES_BYTES)?;
-        let parts = self.sso_rule_parts().filter(|_| self.has_team(team));
+        let parts = if self.has_team(team) { self.sso_rule_parts() } else { None };
         let (central, mut of_teams) = parts.ok_or(CommandResult::NotFound)?;
         of_teams.insert(team.into(), serde_json::from_str(rules).or(Err(TeamFault::Central))?);
         let text = join_sso_rules(central, of_teams).ok_or(TeamFault::Central)?;

@@ -26,7 +26,11 @@ impl Grant {
 
     /// The grant's key in the index of requested access.
     pub(crate) fn access_end(&self) -> Option<(Micros, GrantId)> {
-        self.requested().filter(|_| self.revoked_at.is_none()).map(|it| (it.until, self.id))
+        if self.revoked_at.is_none() {
+            self.requested().map(|it| (it.until, self.id))
+        } else {
+            None
+        }
     }
 }
 
@@ -57,7 +61,7 @@ impl State {
         self.check_not_suspended(&request.user)?;
         let is_offered = (1..=limits::ACCESS_SECONDS).contains(&request.seconds)
             && self.offers(&request.user, request.server, &request.policy);
-        Ok(is_offered.then_some(()).ok_or(TeamFault::NotOffered)?)
+        if is_offered { Ok(()) } else { Err(TeamFault::NotOffered.into()) }
     }
 
     /// Gives the access from now on, also to the tokens that the user's clients already have.

@@ -195,8 +195,8 @@ impl State {
         }
         let is_free = holder.is_none();
         let known = holder.or_else(|| self.user_of_account(account?));
-        let known =
-            known.or_else(|| self.unused_provisioned_user(name).filter(|_| account.is_some()));
+        let known = known
+            .or_else(|| if account.is_some() { self.unused_provisioned_user(name) } else { None });
         let mut user = known.cloned().unwrap_or_else(|| self.new_user(entry, name));
         user.subject = account.cloned();
         let id = user.id;
@@ -210,7 +210,10 @@ impl State {
     /// The user that a lock has created under a provisioned user's earlier name. The lock must
     /// also stop a first sign-in that comes after a rename at the identity provider.
     fn unused_provisioned_user(&self, name: &str) -> Option<&User> {
-        let provisioned = self.scim_user_for(name).filter(|_| self.version() >= RELEASE_1_2)?;
+        let provisioned = self.scim_user_for(name)?;
+        if self.version() < RELEASE_1_2 {
+            return None;
+        }
         let unused = provisioned.names.iter().filter(|earlier| !self.knows_user(earlier));
         unused.filter_map(|earlier| self.user_named(earlier)).find(|user| user.subject.is_none())
     }
@@ -267,7 +270,9 @@ impl State {
         id: GrantId,
         user: Option<UserId>,
     ) {
-        if let Some(grant) = self.grant(&id).filter(|_| self.version() >= USER_IDS) {
+        if let Some(grant) = self.grant(&id)
+            && self.version() >= USER_IDS
+        {
             let history = GrantHistory {
                 grant: id,
                 label: grant.label.clone(),

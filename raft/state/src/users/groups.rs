@@ -63,7 +63,7 @@ impl State {
     pub(super) fn claim_of<'u>(&self, user: &'u SsoUser) -> Option<&'u [String]> {
         // An ID-JAG without groups can create a user whom the provider never confirms.
         let is_confirmed = user.confirmed.0 != 0 || !user.groups.is_empty();
-        self.known_claim(&user.groups).filter(|_| is_confirmed)
+        if is_confirmed { self.known_claim(&user.groups) } else { None }
     }
 
     pub(super) fn known_claim<'g>(&self, groups: &'g [String]) -> Option<&'g [String]> {
@@ -85,7 +85,8 @@ impl State {
         if has_doubts && claim.is_none() {
             doubtful.extend(self.unsent_groups().cloned());
         }
-        for name in claim.filter(|_| has_doubts).into_iter().flatten() {
+        let claim = if has_doubts { claim } else { None };
+        for name in claim.into_iter().flatten() {
             if certain.contains(name) {
                 continue;
             }

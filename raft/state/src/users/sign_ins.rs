@@ -202,7 +202,9 @@ impl State {
         self.remove_code(entry, id);
         let others = self.oauth.of_grant(grant);
         let idlest = others.iter().min_by_key(|id| self.sign_in(id).map(SignIn::used));
-        if let Some(idlest) = idlest.filter(|_| others.len() >= limits::SIGN_INS_PER_GRANT) {
+        if let Some(idlest) = idlest
+            && others.len() >= limits::SIGN_INS_PER_GRANT
+        {
             self.end_sign_in(entry, GATEWAY_ACTOR, *idlest, SignInEnd::Expired);
         }
         let sign_in = SignIn {
@@ -235,7 +237,9 @@ impl State {
         self.check_not_suspended(owner)?;
         let requested = self.requested_grant(owner, server).map(|grant| grant.policy.clone());
         let old = sso_user.grants.get(&server).and_then(|id| self.grant(id)?.access_end());
-        if let Some((_, id)) = old.filter(|_| requested.is_none()) {
+        if let Some((_, id)) = old
+            && requested.is_none()
+        {
             self.end_access(entry, GATEWAY_ACTOR, id);
         }
         let (name, policy) = match self.server(&server) {

@@ -68,7 +68,10 @@ impl State {
     pub fn sso_user(&self, owner: &str) -> Option<&SsoUser> {
         self.oauth.sso_users.get(&sso_user_key(owner)).or_else(|| {
             let mut similar = self.sso_users_of_key(owner);
-            similar.next().filter(|_| similar.next().is_none())
+            match (similar.next(), similar.next()) {
+                (Some(only), None) => Some(only),
+                _ => None,
+            }
         })
     }
 
@@ -126,7 +129,7 @@ impl State {
                 after,
             };
             let mut fields = (describe::digest(before.as_ref()), describe::digest(after.as_ref()));
-            let team = team.filter(|_| self.version() >= RELEASE_1_2);
+            let team = if self.version() >= RELEASE_1_2 { team } else { None };
             fields.1.extend(team.map(|team| ("team", team.into())));
             self.described_change(entry, &fields, &change);
             self.record_text(entry, "sso_rules", &digest(&text), &text);

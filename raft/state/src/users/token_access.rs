@@ -247,18 +247,24 @@ impl State {
         owner: &str,
         groups: &Memberships,
     ) -> BTreeSet<ServerId> {
-        let Some(rules) = self.oauth.access.as_ref().filter(|_| groups.has_doubt()) else {
+        let Some(rules) = self.oauth.access.as_ref() else {
             return BTreeSet::new();
         };
+        if !groups.has_doubt() {
+            return BTreeSet::new();
+        }
         let named = rules.by_group.keys();
         let possible = named.filter(|it| groups.is_unknown || groups.doubtful.contains(*it));
         let possible = Vec::from_iter(possible.chain(&groups.certain).cloned());
         let mut open = first.clone();
         let mut doubtful = BTreeSet::new();
         for (rule, server) in self.rules_of(owner, &possible) {
-            let Some((certain, _)) = open.get(&server.id).filter(|_| rule.request.is_none()) else {
+            let Some((certain, _)) = open.get(&server.id) else {
                 continue;
             };
+            if rule.request.is_some() {
+                continue;
+            }
             if core::ptr::eq(rule, *certain) {
                 open.remove(&server.id);
             } else if rule.policy != certain.policy {

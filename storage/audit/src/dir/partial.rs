@@ -145,7 +145,10 @@ fn parse_line(line: &[u8]) -> Option<(u64, &[u8])> {
     let rest = line.strip_prefix(b"{\"index\":")?;
     let (digits, rest) = rest.split_at_checked(rest.iter().position(|byte| *byte == b',')?)?;
     let is_plain = digits.iter().all(u8::is_ascii_digit) && !matches!(digits, [b'0', _, ..]);
-    let index = str::from_utf8(digits).ok().filter(|_| is_plain)?;
+    let index = str::from_utf8(digits).ok()?;
+    if !is_plain {
+        return None;
+    }
     let record = rest.strip_prefix(b",\"record\":")?.strip_suffix(b"}")?;
     Some((index.parse().ok()?, record))
 }

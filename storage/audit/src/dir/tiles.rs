@@ -380,7 +380,7 @@ fn filled(log: &Path, level: u32, tiles: Range<u64>) -> Result<Vec<Hash>, u64> {
     }
     let hashes = tiles.map(|index| {
         let tile = read_tile(log, TileName { level, index }).unwrap_or_default();
-        let root = perfect_root(&tile).filter(|_| tile.len() == TILE_HASHES);
+        let root = if tile.len() == TILE_HASHES { perfect_root(&tile) } else { None };
         root.ok_or(index << (TILE_HEIGHT * (level + 1)))
     });
     hashes.collect()

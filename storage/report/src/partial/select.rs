@@ -45,7 +45,9 @@ fn describe(
     }
     // The calls of a grant's parts have its name, but not its ID.
     let by_id = grant.as_ref().and_then(|id| directory.grants().get(id));
-    if let Some(parent) = by_id.filter(|_| grants.len() > 1) {
+    if let Some(parent) = by_id
+        && grants.len() > 1
+    {
         grant = Some(parent.label.clone());
     }
     let mut other_names = Vec::new();

@@ -40,7 +40,9 @@ fn check(token: &[u8], keys: &[u8]) {
         let expires = jwt.claims.get("exp").and_then(serde_json::Value::as_f64);
         assert!(expires.is_some_and(|seconds| seconds >= 1_799_999_999.0));
     }
-    if let Some(issuer) = jwt.issuer().filter(|_| jwt.text("iss").is_none()) {
+    if let Some(issuer) = jwt.issuer()
+        && jwt.text("iss").is_none()
+    {
         assert!(jwt.text("sub").is_some_and(|subject| subject.starts_with(issuer)));
     }
     let is_id_jag = jwt.check_type(IssuerUse::IdJag).is_ok();

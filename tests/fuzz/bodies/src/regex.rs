@@ -49,7 +49,7 @@ pub fn regex(data: &[u8]) {
     }
     let long = format!("{text}{}{text}", " ".repeat(LONG));
     for text in [text, &long] {
-        let naive = naive.as_ref().filter(|_| text.len() <= NAIVE_TEXT);
+        let naive = if text.len() <= NAIVE_TEXT { naive.as_ref() } else { None };
         let mut known = naive.map(|naive| naive.is_match(text));
         for regex in &regexes {
             // A search may give up, but must not give a different result.

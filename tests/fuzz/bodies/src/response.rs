@@ -48,7 +48,9 @@ fn complete_responses(data: &[u8], piece_bytes: usize) -> Vec<(u16, Vec<u8>)> {
             }
         } else if !has_progressed {
             let Some(piece) = pieces.next() else {
-                complete.extend(open.filter(|_| decoder.end_input()));
+                if open.is_some() && decoder.end_input() {
+                    complete.extend(open);
+                }
                 return complete;
             };
             input.extend_from_slice(piece);

@@ -131,7 +131,10 @@ impl CallLog {
 
     /// The first record of a block that must be fetched from the archive, and what it contains.
     pub(super) fn archived_entry(&self, (at, number): BlockAt) -> Option<(u64, &CallIndex)> {
-        self.archived.as_ref().filter(|_| at == 0)?.entry(number)
+        if at != 0 {
+            return None;
+        }
+        self.archived.as_ref()?.entry(number)
     }
 
     /// Uses the summaries in the cache, but adds none: for a disk that is nearly full.
@@ -247,7 +250,9 @@ impl CallLog {
         progress: OnProgress<'_>,
         is_wanted: impl Fn(&SummaryHeader) -> bool,
     ) -> Result<Vec<BlockAt>, CallsError> {
-        if let Some(archived) = self.archived.as_mut().filter(|_| at == 0) {
+        if let Some(archived) = self.archived.as_mut()
+            && at == 0
+        {
             let numbers = archived.select(is_wanted)?.into_iter();
             return Ok(numbers.map(|number| (at, number)).collect());
         }
@@ -277,7 +282,9 @@ impl CallLog {
         (at, number): BlockAt,
         mut read: impl FnMut(&mut SummaryReader<'_>) -> Option<T>,
     ) -> Result<T, CallsError> {
-        if let Some(archived) = self.archived.as_mut().filter(|_| at == 0) {
+        if let Some(archived) = self.archived.as_mut()
+            && at == 0
+        {
             return archived.read(number, read);
         }
         let segment = self.open_segment(at)?;
@@ -362,7 +369,8 @@ impl CallLog {
         header: &SummaryHeader,
         bytes: &Arc<[u8]>,
     ) -> Option<Arc<[u8]>> {
-        if let Some(cache) = self.cache.as_ref().filter(|_| self.stores)
+        if let Some(cache) = self.cache.as_ref()
+            && self.stores
             && self.is_complete(segment, header)
         {
             self.stores = store(cache, &summary_name(segment, header.start), bytes).is_ok();

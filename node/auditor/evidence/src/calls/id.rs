@@ -54,7 +54,10 @@ pub(super) fn made_at(key: u128) -> u64 {
 fn digits(text: &str) -> Option<(u128, usize)> {
     let mut letters = text.chars().filter(|letter| *letter != '-');
     letters.try_fold((0_u128, 0), |(number, count), letter| {
-        let digit = letter.to_digit(16).filter(|_| count < DIGITS)?;
+        let digit = letter.to_digit(16)?;
+        if count >= DIGITS {
+            return None;
+        }
         Some((number << 4 | u128::from(digit), count + 1))
     })
 }

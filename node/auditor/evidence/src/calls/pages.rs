@@ -69,7 +69,9 @@ impl PageReader {
                 }
             }
             let (data, sum) = self.page.split_at(DATA_BYTES);
-            (checksum(number, data) == sum).then_some(())?;
+            if checksum(number, data) != sum {
+                return None;
+            }
         }
         self.loaded = Some(number);
         self.page.get(..DATA_BYTES)

@@ -64,7 +64,9 @@ pub fn search(
                 break 'blocks;
             }
         }
-        if let Some(reached) = reached.filter(|_| !tests.is_empty()) {
+        if let Some(reached) = reached
+            && !tests.is_empty()
+        {
             emit(CallLine::Progress(reached)).map_err(CallsError::Output)?;
         }
     }
@@ -174,7 +176,10 @@ fn read(
     record: Option<&IndexedRecord>,
     status: &mut String,
 ) -> Option<Box<RawValue>> {
-    let (index, record) = record.filter(|_| *status == STORED)?;
+    let (index, record) = record?;
+    if *status != STORED {
+        return None;
+    }
     let line = source.read(*index, record).unwrap_or_default();
     let value = line.value.as_deref().and_then(embedded);
     if value.is_none() {

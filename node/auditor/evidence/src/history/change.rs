@@ -243,7 +243,8 @@ impl ChangeFilter {
             )
         );
         let actor = select(self.actor.as_deref())?;
-        let named = select(self.name.as_deref().filter(|_| may_be_user))?;
+        let name = if may_be_user { self.name.as_deref() } else { None };
+        let named = select(name)?;
         let notes = actor.iter().chain(&named).filter_map(SelectedUser::note).collect();
         self.users = FilteredUsers { directory: directory.clone(), actor, named };
         Ok(notes)

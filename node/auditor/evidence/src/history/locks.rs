@@ -51,7 +51,9 @@ impl<'h> PlacedLocks<'h> {
 
     fn insert(&mut self, history: &'h History, id: &'h str, index: u64) {
         let lock = history.state(ObjectKind::Lock, id, index).0.fields();
-        if let Some(lock) = lock.filter(|_| !history.is_partial) {
+        if let Some(lock) = lock
+            && !history.is_partial
+        {
             self.0.entry(key(lock)).or_default().insert(id, lock);
         }
     }

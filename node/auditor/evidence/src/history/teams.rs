@@ -25,7 +25,11 @@ impl History {
     /// The team of a `server` or a `policy`. The outer `None` means unknown.
     #[expect(clippy::option_option, reason = "unknown is not the same as central")]
     pub(crate) fn team_of(&self, kind: &str, key: &str, index: u64) -> Option<Option<&str>> {
-        self.setting(ObjectKind::TeamObject, &[kind, key], index).filter(|_| !self.is_partial)
+        if self.is_partial {
+            None
+        } else {
+            self.setting(ObjectKind::TeamObject, &[kind, key], index)
+        }
     }
 
     /// The namespace of a team's counters and marks. `None` means unknown.

@@ -86,7 +86,9 @@ impl PayloadReader {
     }
 
     fn keep(&mut self, line: PayloadLine) {
-        if let Some(results) = self.results.as_mut().filter(|_| line.path == REPLY) {
+        if let Some(results) = self.results.as_mut()
+            && line.path == REPLY
+        {
             results.insert(line.index, line);
         }
     }

@@ -69,8 +69,10 @@ impl<'p> PolicyCoverage<'p> {
         for marks in effects.marks.iter().filter(|marks| !marks.values.is_empty()) {
             *self.marks.entry(marks.name.clone()).or_default() += 1;
         }
-        for charge in effects.charges.iter().filter(|_| standing.left_out.is_none()) {
-            *self.charged.entry(charge.limit).or_default() += 1;
+        if standing.left_out.is_none() {
+            for charge in effects.charges.iter() {
+                *self.charged.entry(charge.limit).or_default() += 1;
+            }
         }
         for tool in standing.ran.filter(|tool| *tool != "*").into_iter().chain(["*"]) {
             let Some(counted) = self.entries.get_mut(tool) else { continue };
@@ -105,14 +107,19 @@ impl<'p> PolicyCoverage<'p> {
                     draft.note_presence(&Presence { name, description, calls: *calls, among });
                 }
             }
-            for row in entry.conditional_limits.iter().filter(|_| in_population.readable > 0) {
+            for row in &entry.conditional_limits {
+                if in_population.readable == 0 {
+                    break;
+                }
                 let Some(limit) = self.policy.limits().get(*row as usize) else { continue };
                 let name = &limit.rule;
                 let calls = self.charged.get(row).copied().unwrap_or(0);
                 let description = format!("the conditions of `{name}`");
                 draft.note_presence(&Presence { name, description, calls, among: None });
             }
-            tested_marks.extend(entry.tested_marks.iter().filter(|_| in_population.calls > 0));
+            if in_population.calls > 0 {
+                tested_marks.extend(entry.tested_marks.iter());
+            }
         }
         for name in tested_marks.into_iter().copied() {
             let calls = self.marks.get(name).copied().unwrap_or(0);

@@ -252,7 +252,9 @@ impl<'h> CallChecker<'h> {
         let policy =
             policy.and_then(|own| stack::recorded(&mut self.evaluator, index, intent, own));
         let mut source = SourceCall::new(intent, grant.holder.as_deref(), policy.as_ref());
-        if let Some(policy) = policy.filter(|_| !intent.is_allowed()) {
+        if let Some(policy) = policy
+            && !intent.is_allowed()
+        {
             // A denied call violates nothing.
             let ignored = &mut CallFindings::default();
             let arguments = evaluate::arguments(intent, payload.cloned());

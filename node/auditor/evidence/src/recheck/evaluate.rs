@@ -34,7 +34,8 @@ pub(crate) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>
     if !intent.has_arguments() {
         return Ok("{}".to_owned());
     }
-    let Some(payload) = payload.filter(|_| intent.payload.is_some()) else {
+    let payload = if intent.payload.is_some() { payload } else { None };
+    let Some(payload) = payload else {
         return Err(match intent.payload_missing.as_deref() {
             Some("too_large" | "over_budget") => UncheckedReason::TooLarge,
             Some(_) => UncheckedReason::Erased,
@@ -200,8 +201,11 @@ impl<'h> CallEvaluator<'h> {
         policy: &PolicyStack,
         found: &mut CallFindings,
     ) -> Option<Permit> {
-        let page =
-            intent.tool_definition.as_deref().filter(|_| &*intent.method == "resources/read");
+        let page = if &*intent.method == "resources/read" {
+            intent.tool_definition.as_deref()
+        } else {
+            None
+        };
         let decision = match page.map(|digest| self.definition(digest)) {
             None => policy.method(&intent.method),
             Some(Some(tool)) => policy.page(&tool.name),

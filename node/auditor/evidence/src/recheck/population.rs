@@ -176,11 +176,11 @@ impl<'a> PaperDraft<'a> {
             Some(_) if !is_chosen => Some((Excluded, "calls of other tools")),
             Some(_) => not_run.map(|reason| (Tested, reason)),
         };
-        let counted = tool.filter(|_| left_out.is_none());
+        let counted = if left_out.is_none() { tool } else { None };
         if let Some(calls) = counted.and_then(|tool| self.calls_of_tools.get_mut(tool)) {
             *calls += 1;
         }
-        CallStanding { ran: tool.filter(|_| not_run.is_none()), is_chosen, left_out }
+        CallStanding { ran: if not_run.is_none() { tool } else { None }, is_chosen, left_out }
     }
 
     /// Whether a later call continues this one, with input that the server has requested.

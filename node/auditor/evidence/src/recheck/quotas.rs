@@ -232,7 +232,7 @@ impl QuotaLedger {
 
     fn id(&mut self, intent: &CheckedIntent<'_>, names: (&str, &str, &str)) -> usize {
         let (scope, window, counter) = names;
-        let owner = intent.owner.as_deref().filter(|_| scope == "owner").map(user_key);
+        let owner = if scope == "owner" { intent.owner.as_deref().map(user_key) } else { None };
         let (tag, account) = match (scope, &owner, &intent.policy) {
             ("owner", Some(owner), _) => ("user", owner.as_str()),
             ("policy", _, Some(policy)) => (scope, guardrail_in(counter).unwrap_or(&policy.name)),

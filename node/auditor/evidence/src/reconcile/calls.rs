@@ -186,7 +186,7 @@ impl RanCall {
                 Ok(found.map(|it| it.text.clone()).unwrap_or_default())
             });
             let texts: Vec<Result<String, _>> = texts.collect();
-            let stated = texts.last().filter(|_| options.currency.field.is_some());
+            let stated = if options.currency.field.is_some() { texts.last() } else { None };
             let currency = options.currency.code_of(stated.map(|it| it.as_deref().unwrap_or("")));
             CallEntry { call: Rc::clone(&self.shown), t: self.t, end: self.end, texts, currency }
         };

@@ -149,7 +149,10 @@ impl<'a> RowMatcher<'a> {
     fn settle_outside(&mut self, entry: &CallEntry) {
         let options = self.rows.options;
         let counts = entry.end != CallEnd::Failed && entry.is_chosen(options) == Ok(true);
-        let Some(all) = entry.normal(options).all.filter(|_| counts) else { return };
+        let Some(all) = entry.normal(options).all else { return };
+        if !counts {
+            return;
+        }
         if entry.end == CallEnd::Succeeded && entry.t < self.draft.population.period().start {
             self.earlier.entry(all).or_insert(entry.call.record);
         }
@@ -209,7 +212,9 @@ impl<'a> RowMatcher<'a> {
             }
             (_, Some(record)) => {
                 let detail = format!("the call of record {record} has the same key and values");
-                if let Some(at) = equal.filter(|_| state == Some(RowState::Free)) {
+                if let Some(at) = equal
+                    && state == Some(RowState::Free)
+                {
                     self.rows.set_state(at, RowState::Paired(call.entry.call.record, Tested));
                 }
                 self.without_row(&call, SECOND_CALL, equal, &detail);

@@ -203,7 +203,7 @@ impl<'o> LedgerRows<'o> {
     }
 
     pub(super) fn time_cell<'r>(&self, row: &'r LedgerRow) -> Option<&'r str> {
-        row.cells().next_back().filter(|_| self.options.time.is_some())
+        if self.options.time.is_some() { row.cells().next_back() } else { None }
     }
 
     pub(super) fn currency(&self, row: &LedgerRow) -> String {
@@ -341,9 +341,9 @@ impl<'o> LedgerRows<'o> {
             (RowState::Filtered, Ok(Some(key))) => drop(self.filtered_lines.insert(key, line)),
             (RowState::Free, Ok(Some(key))) => {
                 let first = normal.all.map_or(at, |all| *self.by_values.entry(all).or_insert(at));
-                match self.row(first).filter(|_| first != at) {
-                    Some(first) => state = RowState::Repeat(first.line),
-                    None => earlier_with_key = self.by_key.insert(key, at),
+                match self.row(first) {
+                    Some(row) if first != at => state = RowState::Repeat(row.line),
+                    _ => earlier_with_key = self.by_key.insert(key, at),
                 }
             }
             _ => {}

@@ -110,7 +110,7 @@ impl LedgerRows<'_> {
             sums.update(&money.currency, |it| {
                 let added = |sum: Option<i128>| Some(sum.unwrap_or(0).saturating_add(money.units));
                 it.so_far = if is_sum { it.so_far } else { added(it.so_far) };
-                it.since_last_sum = added(it.since_last_sum).filter(|_| !is_sum);
+                it.since_last_sum = if is_sum { None } else { added(it.since_last_sum) };
             });
             let is_clear = match row.content {
                 OtherCells::SumLabel => true,

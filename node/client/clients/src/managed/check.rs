@@ -79,7 +79,8 @@ impl ManagedDocument {
             }
         }
         let is_unknown = |key: &&String| !["version", "hooks"].contains(&key.as_str());
-        let keys = self.root.as_object().filter(|_| self.file == ManagedFile::CopilotPolicy);
+        let keys =
+            if self.file == ManagedFile::CopilotPolicy { self.root.as_object() } else { None };
         for key in keys.into_iter().flat_map(|all| all.keys()).filter(is_unknown) {
             found.push((key.clone(), "the client may skip the whole file; remove it".to_owned()));
         }

@@ -24,7 +24,7 @@ impl Bridge {
         body: Bytes,
     ) -> Result<(Parts, ReplyBody), RelayFault> {
         // Do not open a browser only to end a session.
-        let mut sign_in = self.sign_in.as_ref().filter(|_| method != Method::DELETE);
+        let mut sign_in = if method == Method::DELETE { None } else { self.sign_in.as_ref() };
         let mut outgoing = Outgoing { method, headers, body };
         loop {
             let token = self.token.lock().current();
@@ -33,11 +33,12 @@ impl Bridge {
             let sent =
                 self.pool.send(&self.target, outgoing.clone(), now.after(SEND_WITHIN)).await?;
             let response = sent.response(now.after(REPLY_WITHIN)).await?;
-            let Some(sign_in) =
-                sign_in.take().filter(|_| response.status() == StatusCode::UNAUTHORIZED)
-            else {
+            let Some(sign_in) = sign_in.take() else {
                 return Ok(response.into_parts());
             };
+            if response.status() != StatusCode::UNAUTHORIZED {
+                return Ok(response.into_parts());
+            }
             let next = Box::pin(sign_in.bearer(Some(&token.authorization))).await?;
             *self.token.lock() = next;
         }

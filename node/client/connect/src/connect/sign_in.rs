@@ -74,7 +74,7 @@ impl SavedSignIn {
     }
 
     fn access(&self) -> GatewayAccess {
-        let key = self.key.as_deref().filter(|_| self.tokens.is_bound);
+        let key = if self.tokens.is_bound { self.key.as_deref() } else { None };
         let proof_key = key.and_then(JwsKey::parse).map(Arc::new);
         let scheme = proof_key.as_ref().map_or("Bearer ", |_| "DPoP ");
         GatewayAccess { authorization: self.tokens.header(scheme), proof_key, file: None }
@@ -236,7 +236,8 @@ impl SignInClient {
         let mut client =
             Box::pin(discover(&self.fetcher, &self.target, options, KnownClients::default()))
                 .await?;
-        let key = JwsKey::generate().filter(|_| client.offers_dpop()).map(|key| key.to_string());
+        let key =
+            if client.offers_dpop() { JwsKey::generate().map(|key| key.to_string()) } else { None };
         client.proof_key = key.as_deref().and_then(JwsKey::parse).map(Arc::new);
         let attempt = AuthorizationAttempt::draw();
         let address = client.address(&attempt)?;

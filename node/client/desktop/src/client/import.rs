@@ -201,9 +201,12 @@ fn one(
         None if import.entries().is_empty() => note(&format!("`{file}` lists no MCP server")),
         None => {}
     }
-    let Some(gateway) = gateway.filter(|_| import.moves().next().is_some()) else {
+    let Some(gateway) = gateway else {
         return Ok(has_plaintext_secret);
     };
+    if import.moves().next().is_none() {
+        return Ok(has_plaintext_secret);
+    }
     // A link is rejected before the gateway is changed.
     files::open(path).map_err(|error| failed(Exit::Inconclusive, error))?;
     let mut moved = Vec::new();

@@ -187,5 +187,5 @@ fn by_name(path: &Path) -> Option<Kind> {
     let is_other = path.ends_with("config.toml") && !path.ends_with(".codex/config.toml");
     let extension = path.extension()?;
     let is_config = extension == "json" || extension == "toml" || path.ends_with("opencode.jsonc");
-    Kind::of(path).filter(|_| is_config && !is_other)
+    if is_config && !is_other { Kind::of(path) } else { None }
 }

@@ -90,8 +90,10 @@ pub(super) fn inspect(
         for weakness in document.weaknesses(is_gateway) {
             report.add(&shown, 1, Some(weakness.setting), weakness.message);
         }
-        for executable in document.executables().into_iter().filter(|_| is_installed) {
-            protected.extend(Path::new(executable).ancestors().take(2).map(Path::to_owned));
+        if is_installed {
+            for executable in document.executables().into_iter() {
+                protected.extend(Path::new(executable).ancestors().take(2).map(Path::to_owned));
+            }
         }
     }
     let exclusive = root.join(ManagedFile::ClaudeServers.path(target.system));

@@ -18,7 +18,7 @@ pub(super) fn added_to(client: HookClient, event: &HookEvent) -> Result<Option<S
         Ok(here) => Some(here.to_string_lossy()),
         Err(error) => return Err(format!("cannot read the working directory: {error}")),
     };
-    let roots = here.as_ref().ok().filter(|_| is_write).and_then(|here| worktrees(here));
+    let roots = if is_write { here.as_ref().ok().and_then(|here| worktrees(here)) } else { None };
     let roots = roots.iter().flatten().map(|root| root.to_string_lossy().into_owned());
     Ok(Some(event.with_machine(env::consts::OS, workspace.as_deref(), &Vec::from_iter(roots))))
 }
@@ -47,6 +47,6 @@ fn worktrees(folder: &Path) -> Option<Vec<PathBuf>> {
         let file = entry.path().join(fs::read_to_string(entry.path().join("gitdir")).ok()?.trim());
         (file.ends_with(".git") && file.is_file()).then(|| file.parent().map(Path::to_owned))?
     });
-    let main = common.parent().filter(|_| common.ends_with(".git")).map(Path::to_owned);
+    let main = if common.ends_with(".git") { common.parent().map(Path::to_owned) } else { None };
     Some(main.into_iter().chain(linked).take(MAX_WORKTREES).collect())
 }

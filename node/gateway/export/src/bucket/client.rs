@@ -137,11 +137,14 @@ impl BucketClient {
             if !is_temporary {
                 return sent;
             }
-            if let Some(pause) = short_pauses.next().filter(|_| is_brief) {
+            if let Some(pause) = short_pauses.next()
+                && is_brief
+            {
                 std::thread::sleep(pause);
                 continue;
             }
-            let tell = self.on_long_retry.filter(|_| self.has_responded.load(Ordering::Relaxed));
+            let tell =
+                if self.has_responded.load(Ordering::Relaxed) { self.on_long_retry } else { None };
             let Some((tell, pause)) = tell.zip(long_pauses.next()) else {
                 return sent;
             };
@@ -227,7 +230,7 @@ fn read_response(
     bytes_max: Option<u64>,
 ) -> Result<BucketResponse, ureq::Error> {
     let (head, body) = response.into_parts();
-    let bytes_max = bytes_max.filter(|_| head.status.is_success());
+    let bytes_max = if head.status.is_success() { bytes_max } else { None };
     let body = body.into_with_config().limit(bytes_max.unwrap_or(XML_BYTES_MAX) + 1);
     Ok(BucketResponse { status: head.status, headers: head.headers, body: body.read_to_vec()? })
 }

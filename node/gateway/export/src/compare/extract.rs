@@ -173,5 +173,8 @@ fn is_field(name: &str, field: &str) -> bool {
 fn unboxed(value: &Value) -> &Value {
     let items = value.as_array().into_iter().flatten();
     let mut inner = items.chain(value.as_object().into_iter().flat_map(|it| it.values()));
-    inner.next().filter(|_| inner.next().is_none()).unwrap_or(value)
+    match (inner.next(), inner.next()) {
+        (Some(only), None) => only,
+        _ => value,
+    }
 }

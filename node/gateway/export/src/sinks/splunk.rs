@@ -179,7 +179,8 @@ impl SplunkSink {
         let stored = self.cookies.store(&response.headers, client.clock.wall());
         stored.map_err(|error| DeliveryError::new(error.to_string()))?;
         let parsed: CollectorResponse = serde_json::from_slice(&response.body).unwrap_or_default();
-        let advice = match parsed.code.filter(|_| !response.status.is_success()) {
+        let code = if response.status.is_success() { None } else { parsed.code };
+        let advice = match code {
             Some(1) => "the token is disabled in Splunk",
             Some(2..=4) => "Splunk does not accept the token; check the credential",
             Some(7) => "the token has no usable index; set its default index in Splunk",

@@ -90,7 +90,7 @@ impl AggregateClient {
     pub(super) fn enter(&mut self, call: &Call) -> Result<(), Refusal> {
         self.asker = call.asker();
         self.hello = call.hello.clone().or_else(|| call.message().map(ClientHello::of));
-        let read = call.message().filter(|_| call.method() == "resources/read");
+        let read = if call.method() == "resources/read" { call.message() } else { None };
         let uri = read.and_then(|message| message.params()?.get("uri")?.as_str());
         self.reads_qualified = uri.is_some_and(|uri| split_uri(&uri).is_some());
         let Some(own) = call.session() else {

@@ -193,8 +193,10 @@ async fn fetch(
         if error.is_some_and(|code| may_be_end || code.parse() == Ok(METHOD_NOT_FOUND)) {
             return Some(entries);
         }
-        let result = edit::field(text, &["result"])
-            .filter(|_| bytes <= client.gateway.limits.reply_bytes)?;
+        let result = edit::field(text, &["result"])?;
+        if bytes > client.gateway.limits.reply_bytes {
+            return None;
+        }
         let page = edit::elements(edit::field(result, &[list.array])?)?.into_iter();
         entries.extend(
             page.filter_map(|json| Some((edit::string(json, &[list.key])?, json.to_owned())))

@@ -311,8 +311,9 @@ impl AggregateResponseFilter for PartRelay {
             }
             let mut events = self.events(&reply.body);
             // This client cannot resume a stream that its server has broken off.
-            if let Some(id) =
-                self.id.as_ref().filter(|_| self.bridged.is_some() && events.is_empty())
+            if let Some(id) = self.id.as_ref()
+                && self.bridged.is_some()
+                && events.is_empty()
             {
                 events = sse::frame(&reply::outcome_unknown(id).body).into();
             }

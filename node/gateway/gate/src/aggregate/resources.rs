@@ -77,7 +77,9 @@ pub(super) async fn resource<'t>(
     let text = message.json().text();
     let shown = edit::string(text, path).ok_or_else(|| invalid("`uri` must be a string"))?;
     let (part, own) = owner_of_uri(client, parts, &shown).await?;
-    if let Some(session) = client.session.as_ref().filter(|_| own != shown) {
+    if let Some(session) = client.session.as_ref()
+        && own != shown
+    {
         let qualified = &mut session.state.lock().qualified;
         match message.method() {
             Some("resources/subscribe")
@@ -189,5 +191,8 @@ pub(super) async fn owner_of_task(
 }
 
 fn only<T>(mut all: impl Iterator<Item = T>) -> Option<T> {
-    all.next().filter(|_| all.next().is_none())
+    match (all.next(), all.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
 }

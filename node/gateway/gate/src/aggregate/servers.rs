@@ -94,7 +94,8 @@ pub(super) async fn send_on(
 /// The client's headers, with `Mcp-Name` replaced if the client sent it.
 pub(super) fn named<'c>(client: &'c AggregateClient, name: Option<&str>) -> Cow<'c, HeaderMap> {
     let mut headers = Cow::Borrowed(&client.headers);
-    let name = name.filter(|_| client.era() == Era::Modern && headers.contains_key("mcp-name"));
+    let name =
+        if client.era() == Era::Modern && headers.contains_key("mcp-name") { name } else { None };
     if let Some(Ok(name)) = name.map(|name| HeaderValue::try_from(&*mirrored(name))) {
         headers.to_mut().insert("mcp-name", name);
     }
@@ -232,7 +233,9 @@ pub(super) async fn ask(
     method: &'static str,
     mut params: Value,
 ) -> Result<Reply, Refusal> {
-    if let Some(params) = params.as_object_mut().filter(|_| client.era() == Era::Modern) {
+    if let Some(params) = params.as_object_mut()
+        && client.era() == Era::Modern
+    {
         params.insert("_meta".to_owned(), own_meta());
     }
     let body = own_request(method, &params.to_string());
@@ -345,7 +348,9 @@ async fn initialize(
     let begins = "notifications/initialized";
     pass(client, grant, (begins, notification(begins)), Some(&opened)).await?;
     let level = session.state.lock().log_level.clone();
-    if let Some(level) = level.filter(|_| opened.has_logging) {
+    if let Some(level) = level
+        && opened.has_logging
+    {
         let request = ("logging/setLevel", own_request("logging/setLevel", &level));
         drop(pass(client, grant, request, Some(&opened)).await);
     }

@@ -69,7 +69,10 @@ fn own_list(
     shared: CatalogKey,
 ) -> Option<(CatalogKey, (Session, Option<HeaderValue>))> {
     let server = servers::known_session(client, part)?.known_server(part)?;
-    let opened = server.opened.get().filter(|_| server.has_own_list.load(Ordering::Relaxed))?;
+    let opened = server.opened.get()?;
+    if !server.has_own_list.load(Ordering::Relaxed) {
+        return None;
+    }
     let session = opened.session.clone()?;
     // The session's own tools have ended with its process.
     let claim = forward::claim(&client.gateway, &part.grant, &session);
@@ -112,7 +115,7 @@ impl PartList {
         let plan = catalog.plan(key, age_max, gateway.clock.moment());
         if plan.fetches {
             let own = gateway.replica.read(|state| grants::own(state, key.server));
-            let own = own.filter(|_| key.caller.is_none());
+            let own = if key.caller.is_none() { own } else { None };
             let is_for_all = own.is_some() && key.capabilities == ClientCapabilities::OF_GATEWAY;
             let terms = ToolPollOptions {
                 caller: (!is_for_all).then_some(part.grant.id),

@@ -77,7 +77,7 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
             state.wake_listener();
         }
     }
-    let ttl_ms = u32::try_from(LIST_FRESH_FOR.as_millis()).ok().filter(|_| is_whole);
+    let ttl_ms = if is_whole { u32::try_from(LIST_FRESH_FOR.as_millis()).ok() } else { None };
     Ok(listed(client, &own, &recorded, ttl_ms.unwrap_or(0)))
 }
 

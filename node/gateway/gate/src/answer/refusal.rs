@@ -325,7 +325,7 @@ impl Refusal {
             }
             // Clients that try the modern era first rely on the status and on this code.
             Self::Unheard { status, text } => {
-                let id = id.filter(|_| asker.era == Era::Legacy);
+                let id = if asker.era == Era::Legacy { id } else { None };
                 reply::error(*status, id, -32_000, text, None).into()
             }
             Self::UnknownName { code, text } => reply::error(200, id, *code, text, None).into(),
@@ -477,7 +477,7 @@ fn broken(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
 fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i32, &str)) -> Reply {
     let id = asker.id.as_ref();
     let (code, text) = said;
-    let shown = trouble.shown_status().filter(|_| asker.era == Era::Modern);
+    let shown = if asker.era == Era::Modern { trouble.shown_status() } else { None };
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);
     let retry_after_s = trouble.retry_after_s();
     let made = reply::JsonReply { retry_after_s, ..made };

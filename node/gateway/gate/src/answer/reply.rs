@@ -246,7 +246,8 @@ impl Pending {
         if let Some(pause) = pause {
             Box::pin(sleep(pause)).await;
         }
-        if let Some(stream) = chunks.as_mut().filter(|_| awaits_chunk)
+        if let Some(stream) = chunks.as_mut()
+            && awaits_chunk
             && let Ok(first) = Box::pin(timeout(HEAD_WAIT, stream.recv())).await
         {
             reply.body = first.unwrap_or_default();

@@ -99,7 +99,9 @@ impl Approvals {
 
     /// The digests with which a call that supplies input takes over its last round's approval.
     fn continuation(&self, grant: &Grant, call: &Call) -> Option<ContinuationDigests> {
-        call.resumes().filter(|_| self.replica.read(State::version) >= RELEASE_1_2)?;
+        if call.resumes().is_none() || self.replica.read(State::version) < RELEASE_1_2 {
+            return None;
+        }
         Some(ContinuationDigests {
             exact: self.digest(grant, call)?,
             without_input: self.keyed_digest(grant, call, call_digest_without_input)?,
@@ -112,7 +114,10 @@ impl Approvals {
         call: &Call,
         digest: fn(Value<'_>) -> [u8; 32],
     ) -> Option<[u8; 32]> {
-        let params = call.message()?.params().filter(|_| !call.is_in_batch)?;
+        let params = call.message()?.params()?;
+        if call.is_in_batch {
+            return None;
+        }
         let mut named = [&grant.id.0[..], &digest(params)].concat();
         for (name, value) in passed_headers(grant, call) {
             named.extend([name.as_bytes(), b":", value, b"\n"].concat());

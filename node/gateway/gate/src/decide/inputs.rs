@@ -62,7 +62,8 @@ impl InputSources<'_> {
         let mut is_asserted = false;
         let (owner, all_groups, are_current) = replica.read(|state| {
             let owner = state.grant(&grant.id).and_then(|it| it.owner.clone());
-            let groups = state.groups_for_rules(owner.as_deref().filter(|_| needed.groups));
+            let member = if needed.groups { owner.as_deref() } else { None };
+            let groups = state.groups_for_rules(member);
             // A sign-in by ID-JAG keeps no stored claims up to date, and maybe no groups.
             let sign_in = grant.sign_in();
             let assertion = sign_in.and_then(|(under, _)| state.sign_in_assertion(&under.id));
@@ -72,9 +73,8 @@ impl InputSources<'_> {
                 || owner.as_deref().is_some_and(is_provisioned);
             (owner, groups, are_current)
         });
-        let (groups, groups_text) = all_groups
-            .as_deref()
-            .filter(|_| are_current)
+        let current_groups = if are_current { all_groups.as_deref() } else { None };
+        let (groups, groups_text) = current_groups
             .and_then(|all| {
                 let relevant = policy.relevant_groups(&tool.name, tool.arguments, all);
                 let text = serde_json::to_string(&relevant).ok()?;
@@ -85,10 +85,11 @@ impl InputSources<'_> {
         let time = time.flatten();
         let claims = (!needed.claims.is_empty()).then(|| {
             // Only a sign-in keeps a user's stored claims up to date.
-            let stored = grant
-                .sign_in()
-                .filter(|_| !is_asserted)
-                .and_then(|_| broker.user_claims(owner.as_deref()?));
+            let stored = if is_asserted {
+                None
+            } else {
+                grant.sign_in().and_then(|_| broker.user_claims(owner.as_deref()?))
+            };
             let value_of = |name: &str| match grant.claims() {
                 Some(verified) => Some(verified.get(name)?.to_string()),
                 None => Some(stored.as_ref()?.get(name)?.to_string()),

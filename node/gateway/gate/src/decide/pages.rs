@@ -22,7 +22,10 @@ pub(crate) fn app_tools(replica: &Replica, grant: &Grant) -> Vec<AppTool> {
     let candidates = |state: &State| {
         let all = state.tools_of(grant.server).filter_map(|tool| {
             let (pin, accepted) = state.pin_for(grant.server, &tool.name, &grant.id);
-            let accepted = accepted.filter(|_| !pin.is_held())?;
+            let accepted = accepted?;
+            if pin.is_held() {
+                return None;
+            }
             let text = accepted.text.as_ref().filter(|text| text.contains("\"ui:"))?;
             Some((tool.name.clone(), accepted.hash, text.clone()))
         });

@@ -249,11 +249,11 @@ impl Policies {
                 None => {
                     decided.shadows.extend(shadowed(call, Pin::Free(None)));
                     let ruled = evaluate_method(rules, call)?;
-                    match rules.filter(|_| !ruled.allows()) {
-                        Some(policy) => {
+                    match rules {
+                        Some(policy) if !ruled.allows() => {
                             pages::evaluate(&self.replica, grant, policy, call).unwrap_or(ruled)
                         }
-                        None => ruled,
+                        _ => ruled,
                     }
                 }
                 Some(tool) => {

@@ -81,8 +81,11 @@ impl CompiledTools {
             let (state, accepted) = state.pin_for(server, tool, &grant);
             let needed = accepted.filter(|accepted| needs_schema || accepted.has_headers);
             let compiled = needed.and_then(|accepted| self.find(&accepted.hash));
-            let missing =
-                needed.filter(|_| compiled.is_none()).and_then(|accepted| accepted.text.clone());
+            let missing = if compiled.is_none() {
+                needed.and_then(|accepted| accepted.text.clone())
+            } else {
+                None
+            };
             (PinnedTool { state, hash: accepted.map(|accepted| accepted.hash), compiled }, missing)
         });
         if let Some((text, hash)) = missing.zip(pinned.hash) {

@@ -36,7 +36,7 @@ pub fn learned_kinds(
     mut add_kinds_of: impl FnMut(&str, &mut BTreeSet<ValueKind>),
 ) -> BTreeSet<ValueKind> {
     let mut kinds = BTreeSet::new();
-    let holder = state.holder_of(grant).filter(|_| state.version() >= KNOWN_VALUES);
+    let holder = if state.version() >= KNOWN_VALUES { state.holder_of(grant) } else { None };
     let mut grants = holder.into_iter().flat_map(|it| state.grants_of_holder(it));
     let is_active = |grant: &&StoredGrant| grant.revoked_at.is_none();
     for name in
@@ -96,9 +96,12 @@ impl Policies {
             });
             (state.holder_of(&grant.id), kinds)
         });
-        let Some(holder) = holder.filter(|_| !kinds.is_empty()) else {
+        let Some(holder) = holder else {
             return Ok(());
         };
+        if kinds.is_empty() {
+            return Ok(());
+        }
         let key = match self.keys.open(holder)? {
             Some(key) => key,
             None => Box::pin(tokio::time::timeout(within, self.keys.obtain(holder)))

@@ -370,7 +370,7 @@ impl<'a> Exchange<'a> {
         }
         let kind = parts.headers.get(CONTENT_TYPE);
         let is_stream = status.is_success() && kind.is_some_and(is_event_stream);
-        let encoding = encoding(&parts.headers).filter(|_| status.is_success());
+        let encoding = if status.is_success() { encoding(&parts.headers) } else { None };
         if let Some(encoding) = encoding {
             body.read_on(&self.gateway.tasks);
             return Err(self.fault(UpstreamFailure::Encoded { encoding }));
@@ -380,9 +380,11 @@ impl<'a> Exchange<'a> {
         let head = |headers| ReplyHead {
             reply: Reply { status, headers, body: Bytes::new() },
             session: session.map(str::to_owned),
-            cookies: session
-                .filter(|_| self.sent.is_handshake)
-                .and_then(|_| self.cookies(&parts.headers)),
+            cookies: if self.sent.is_handshake {
+                session.and_then(|_| self.cookies(&parts.headers))
+            } else {
+                None
+            },
         };
         if is_stream && (is_get || self.asker.id.is_some()) {
             let mut head = head(headers::of_stream(&parts.headers));
@@ -412,7 +414,9 @@ impl<'a> Exchange<'a> {
     /// A load balancer sets a cookie that leads a session's requests to the same replica.
     fn cookies(&self, response: &HeaderMap) -> Option<HeaderValue> {
         // An older node could not read the session ID.
-        (self.gateway.replica.read(State::version) >= RELEASE_1_1).then_some(())?;
+        if self.gateway.replica.read(State::version) < RELEASE_1_1 {
+            return None;
+        }
         let mut jar = CookieJar::default();
         let fits = jar.store(response, self.gateway.clock.wall()).is_ok();
         let cookies = jar.header()?;

@@ -179,7 +179,9 @@ async fn follow(
                     (raw, follows.is_some_and(|f| f.debt.call == debt.call))
                 }
             };
-            if let Some(id) = id.filter(|_| !is_last) {
+            if let Some(id) = id
+                && !is_last
+            {
                 exchange.may_resume_after(id);
             }
             if !pass(exchange, answer, raw).await || is_last {

@@ -147,7 +147,7 @@ async fn compare_and_filter(
     )
     .await?;
     let prepared = prepare(exchange.gateway, policy, page, entries);
-    let entry = |tool: &str| prepared.entries.get(tool).filter(|_| shows(tool));
+    let entry = |tool: &str| if shows(tool) { prepared.entries.get(tool) } else { None };
     if page.shown_names.iter().any(|name| entry(name) != Some(&ListEntry::AsListed)) {
         reply = filter(exchange, came, |tool| entry(tool).cloned().unwrap_or(ListEntry::Absent))?;
     }

@@ -83,7 +83,8 @@ async fn initialize(
         let (mut answer, _pending) = ResponseSender::pair();
         Box::pin(pass(gateway, grant, call, &mut answer)).await
     };
-    let hello = call.hello.clone().filter(|_| call.takes_requests).unwrap_or_default();
+    let hello = if call.takes_requests { call.hello.clone() } else { None };
+    let hello = hello.unwrap_or_default();
     let reply = send(own_request("initialize", &hello.greeting(&session.protocol))).await?;
     negotiated(&reply.body).ok_or(Refusal::SessionUnknown)?;
     send(notification(BEGINS)).await.map(drop)

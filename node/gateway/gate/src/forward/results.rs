@@ -151,7 +151,7 @@ impl Exchange<'_> {
     }
 
     async fn inspect_all(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
-        let of_all = self.policy().filter(|_| self.inspector.is_none());
+        let of_all = if self.inspector.is_none() { self.policy() } else { None };
         let scope = self.gateway.policies.inspection_scope(self.grant, None);
         let of_all =
             of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD, scope));
@@ -188,8 +188,9 @@ impl Exchange<'_> {
                     continue;
                 }
             };
-            let event = match inspector.filter(|_| is_delivered) {
-                _ if is_delivered && self.may_be_of_another_tool(&method) => None,
+            let event = match inspector {
+                _ if !is_delivered => Some(event),
+                _ if self.may_be_of_another_tool(&method) => None,
                 Some(inspector) => of_event(inspector, event).await,
                 None => Some(event),
             };
@@ -197,7 +198,7 @@ impl Exchange<'_> {
         }
         let is_counted = self.count(inspector).await;
         let pass = |(event, own): (Option<Event>, Option<(String, Option<Id>)>)| {
-            let event = event.filter(|_| is_counted || own.is_none());
+            let event = if is_counted || own.is_none() { event } else { None };
             if let (None, Some((method, Some(id)))) = (&event, own) {
                 self.answer_server(&id, &method);
             }
@@ -227,7 +228,7 @@ impl Exchange<'_> {
     /// it declares an extension that cannot pass.
     pub(super) fn described(&self, response: &[u8]) -> Option<Vec<u8>> {
         let declared = self.sent.is_handshake.then(|| self.declared(response)).flatten();
-        let policy = self.policy().filter(|_| !self.is_of_call);
+        let policy = if self.is_of_call { None } else { self.policy() };
         let response = declared.as_deref().unwrap_or(response);
         let filtered =
             policy.and_then(|policy| policy.inspection(None).filter_unrecorded_response(response));

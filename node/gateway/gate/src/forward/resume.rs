@@ -40,7 +40,7 @@ impl Exchange<'_> {
     /// Whether the client reconnects by itself when its stream ends without the response. The
     /// protocol tells it to since 2025-11-25.
     pub(super) fn client_resumes(&self) -> bool {
-        let session = self.session().filter(|_| self.follows.is_some());
+        let session = if self.follows.is_some() { self.session() } else { None };
         session.is_some_and(|session| session.protocol.as_str() >= "2025-11-25")
     }
 

@@ -65,7 +65,10 @@ async fn sign(
     let url = grant.upstream.url()?;
     let key = signer.active().await?;
     let names = gateway.replica.read(|state| {
-        let stored = state.token_holder(state.grant(&grant.id).filter(|_| !grant.is_own())?);
+        if grant.is_own() {
+            return None;
+        }
+        let stored = state.token_holder(state.grant(&grant.id)?);
         let user = state.acting_user(stored).map(str::to_owned);
         Some((stored.label.clone(), user))
     });
@@ -124,7 +127,7 @@ pub(super) fn server_name(gateway: &Gateway, grant: &Grant) -> String {
 pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<Duration, Refusal> {
     // A locked grant gets no token renewed, and no advice to try again.
     let check_unlocked =
-        || (!grant.is_locked(&gateway.replica, None)).then_some(()).ok_or(Refusal::Locked);
+        || if !grant.is_locked(&gateway.replica, None) { Ok(()) } else { Err(Refusal::Locked) };
     let mut waited = Duration::ZERO;
     // An invalid server definition is reported when the call is sent.
     let Ok(route) = route(gateway, grant) else {

@@ -96,14 +96,13 @@ impl RequestBody {
         let bytes_max = limits.body_bytes.saturating_mul(DROPPED);
         let is_endless = usize::try_from(self.incoming.size_hint().lower())
             .map_or(true, |declared| declared > bytes_max);
-        let glimpse = self.glimpse.take().filter(|_| !is_endless);
-        let glimpse = match glimpse {
-            Some(glimpse) => {
+        let glimpse = match self.glimpse.take() {
+            Some(glimpse) if !is_endless => {
                 let read = self.drop_rest(glimpse, bytes_max);
                 let read = timeout(deadlines.body, read).await;
                 read.ok().flatten().unwrap_or_default()
             }
-            None => RequestIdScanner::default(),
+            _ => RequestIdScanner::default(),
         };
         RequesterInfo { id: glimpse.id(), era: self.era, waits: glimpse.waits() }
     }

@@ -26,7 +26,7 @@ impl ValueKeys {
         });
         let open = |holder: Option<SetHolder>| holder.map_or(Ok(None), |holder| self.open(holder));
         Ok(SetLookup {
-            own: open(self.replica.read(|state| state.holder_of(grant)).filter(|_| own))?,
+            own: open(if own { self.replica.read(|state| state.holder_of(grant)) } else { None })?,
             shared: open(shared.then_some(SetHolder::Shared))?,
         })
     }

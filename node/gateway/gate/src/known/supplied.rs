@@ -72,10 +72,16 @@ fn loose_values(kinds: &BTreeSet<ValueKind>, params: &[Value<'_>]) -> Option<BTr
     for text in params.iter().flat_map(|it| it.strings().chain(it.numbers().map(whole_number))) {
         let decoded = from_base64(&text);
         // The pieces of an encoded file would soon fill the filter.
-        let lines = decoded.as_ref().filter(|_| text.len() > KNOWN_VALUE_BYTES).map(|_| {
-            Vec::from_iter(text.split_ascii_whitespace().filter(|it| it.len() < BASE64_LINE_BYTES))
+        let lines = if text.len() > KNOWN_VALUE_BYTES {
+            decoded.as_ref().map(|_| {
+                Vec::from_iter(
+                    text.split_ascii_whitespace().filter(|it| it.len() < BASE64_LINE_BYTES),
+                )
                 .join(" ")
-        });
+            })
+        } else {
+            None
+        };
         let texts = [lines.as_deref().or(Some(&text)), decoded.as_deref()];
         for text in texts.into_iter().flatten().flat_map(readings).flatten() {
             for kind in kinds {
@@ -131,7 +137,9 @@ fn readings(text: &str) -> [Option<String>; 3] {
 /// The text in a base64 string. Mail APIs take a whole message in this form.
 fn from_base64(text: &str) -> Option<String> {
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/-_= \t\r\n".contains(&byte);
-    (text.len() >= BASE64_BYTES_MIN && text.bytes().all(is_base64)).then_some(())?;
+    if text.len() < BASE64_BYTES_MIN || !text.bytes().all(is_base64) {
+        return None;
+    }
     let mut standard =
         text.replace(['=', ' ', '\t', '\r', '\n'], "").replace('-', "+").replace('_', "/");
     // Lenient decoders accept any length, and any unused bits at the end.
@@ -177,11 +185,13 @@ fn candidates(kind: ValueKind, text: &str, visit: &mut dyn FnMut(&str)) {
             // An ID can be two parts of a path, such as an owner and a repository.
             let most = if kind == ValueKind::Id { 2 } else { JOINED_WORDS_MAX };
             // Joining across the cells of a table would fill the filter with honest data.
-            for cell in text.split([',', ';', '|', '\t']).filter(|_| is_short) {
-                let parts = Vec::from_iter(words_of(cell, "-_").filter(|it| !it.is_empty()));
-                for run in (2..=most).flat_map(|count| parts.windows(count)) {
-                    if run.first().is_some_and(has_digit) || cell.contains('/') {
-                        visit(&run.concat());
+            if is_short {
+                for cell in text.split([',', ';', '|', '\t']) {
+                    let parts = Vec::from_iter(words_of(cell, "-_").filter(|it| !it.is_empty()));
+                    for run in (2..=most).flat_map(|count| parts.windows(count)) {
+                        if run.first().is_some_and(has_digit) || cell.contains('/') {
+                            visit(&run.concat());
+                        }
                     }
                 }
             }

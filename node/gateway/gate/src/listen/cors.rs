@@ -29,7 +29,10 @@ const PRIVATE_ALLOWED: HeaderName = HeaderName::from_static("access-control-allo
 /// The request's origin, if its pages may call the gateway.
 pub(crate) fn origin(headers: &HeaderMap, names: &AllowedNames) -> Option<HeaderValue> {
     let mut origins = headers.get_all(ORIGIN).iter();
-    let origin = origins.next().filter(|_| origins.next().is_none())?;
+    let origin = origins.next()?;
+    if origins.next().is_some() {
+        return None;
+    }
     let is_known = origin.to_str().is_ok_and(|text| names.knows_origin(text));
     is_known.then(|| origin.clone())
 }

@@ -92,13 +92,15 @@ pub(super) async fn carry_out(
         return Err(error.into());
     };
     let mut notices = WaitNotices::new(&call, &denied);
-    let dialog = notices.dialog.clone().filter(|_| !is_input_round);
+    let dialog = if is_input_round { None } else { notices.dialog.clone() };
     if denied.wait.is_zero() && dialog.is_none() {
         return Err(denied.refusal());
     }
     let held = HeldCall::new(gateway, grant, &call, &denied, dialog, answer);
     let held = held.ok_or_else(|| denied.refusal())?;
-    if let Some(reply) = notices.input_required(&call).filter(|_| !is_input_round) {
+    if let Some(reply) = notices.input_required(&call)
+        && !is_input_round
+    {
         gateway.note_refusal(grant, &denied.refusal());
         return Ok(reply);
     }

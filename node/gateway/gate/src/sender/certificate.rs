@@ -33,7 +33,10 @@ impl ClientCertificate {
             Some(uri.as_str())
         });
         // The SPIFFE standard forbids a second URI.
-        let only = uris.next().filter(|_| uris.next().is_none());
+        let only = match (uris.next(), uris.next()) {
+            (Some(only), None) => Some(only),
+            _ => None,
+        };
         Some(Self {
             subject: signed.subject().to_string(),
             spiffe_id: only.filter(|uri| uri.starts_with(SPIFFE)).map(str::to_owned),
@@ -58,7 +61,10 @@ impl ClientCertificate {
     /// The identity to record: the one that its grant is bound to, or else the most specific.
     pub(super) fn name(&self, bound: Option<&str>) -> &str {
         let spiffe_id = self.spiffe_id.as_deref();
-        spiffe_id.filter(|_| bound != Some(&self.subject)).unwrap_or(&self.subject)
+        match spiffe_id {
+            Some(spiffe_id) if bound != Some(&self.subject) => spiffe_id,
+            _ => &self.subject,
+        }
     }
 }
 

@@ -235,9 +235,11 @@ impl SessionKey {
         let rest = rest.strip_prefix(&server.0)?;
         let (protocol_bytes, rest) = rest.split_first()?;
         let (protocol, rest) = rest.split_at_checked(usize::from(*protocol_bytes))?;
-        let (hello, id) = match rest.split_first_chunk().filter(|_| *version == 2) {
-            Some((length, rest)) => rest.split_at_checked(u16::from_le_bytes(*length).into())?,
-            None => (&[][..], rest),
+        let (hello, id) = match rest.split_first_chunk() {
+            Some((length, rest)) if *version == 2 => {
+                rest.split_at_checked(u16::from_le_bytes(*length).into())?
+            }
+            _ => (&[][..], rest),
         };
         let mut lines = id.split(|byte| *byte == b'\n');
         let id = lines.next()?;

@@ -82,7 +82,11 @@ fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, A
         setting: state.two_person(),
         approvers: state.approvers().count(),
         glass_broken: state.last_break_glass().map(|broken| times::time(broken.time)),
-        reason: state.last_break_glass().filter(|_| is_central).map(|broken| broken.reason.clone()),
+        reason: if is_central {
+            state.last_break_glass().map(|broken| broken.reason.clone())
+        } else {
+            None
+        },
         request,
     });
     respond::object(status, &shown, None)

@@ -159,7 +159,10 @@ fn grouped<'c>(
             .zip(names)
             .all(|(wanted, name)| wanted.is_none() || wanted.as_deref() == name)
         {
-            names.iter_mut().zip(by).for_each(|(name, counts)| *name = name.filter(|_| counts));
+            names
+                .iter_mut()
+                .zip(by)
+                .for_each(|(name, counts)| *name = if counts { name } else { None });
             groups
                 .entry((step.map(|step| start - start % step), names, user_id))
                 .or_default()

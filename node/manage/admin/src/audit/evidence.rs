@@ -131,7 +131,8 @@ pub(crate) async fn prune(
     if asked.sure {
         retention::archive(&context.audit_log, first_kept).await.map_err(AdminApiError::Archive)?;
         let actor = admin.0.clone();
-        let prune = match asked.skip_exports.filter(|_| has_exports) {
+        let skip_exports = if has_exports { asked.skip_exports } else { None };
+        let prune = match skip_exports {
             Some(reason) => {
                 Command::from(ExportCommand::PruneUnexported { actor, pruned, since, reason })
             }

@@ -112,8 +112,8 @@ impl TeamOwnership {
             if field("name").is_some_and(|name| name.before.is_empty()) {
                 self.created = change.t;
             }
-        } else if let Some(team) =
-            field("team").filter(|_| change.action() == AdminAction::TeamMove)
+        } else if let Some(team) = field("team")
+            && change.action() == AdminAction::TeamMove
             && [&team.before, &team.after].contains(&&self.team)
         {
             let moves = self.moves.entry(change.target.clone()).or_default();

@@ -45,7 +45,7 @@ pub(crate) fn name(what: &'static str, name: &str) -> Result<(), AdminApiError> 
 /// Rejects a new user name that could be mistaken for another.
 pub(crate) fn user(state: &State, name: Option<&str>) -> Result<(), AdminApiError> {
     let is_good = name.is_none_or(|name| is_user_name(state, name));
-    is_good.then_some(()).ok_or(AdminApiError::Owner)
+    if is_good { Ok(()) } else { Err(AdminApiError::Owner) }
 }
 
 /// The state refuses such a user too, but only after an approval that could not help.
@@ -69,7 +69,7 @@ pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 /// Rejects a reason that is empty, or too long to be recorded in full.
 pub(crate) fn reason(reason: &str) -> Result<(), AdminApiError> {
     let is_good = !reason.trim().is_empty() && tollbook_audit::fits(reason, limits::REASON_BYTES);
-    is_good.then_some(()).ok_or(AdminApiError::Reason)
+    if is_good { Ok(()) } else { Err(AdminApiError::Reason) }
 }
 
 /// Truncates a client's text and removes control characters, so that an error can quote it.

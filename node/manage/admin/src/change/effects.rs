@@ -47,7 +47,7 @@ impl EffectScope<'_> {
 
     /// A team does not see central locks, which can be about an investigation.
     pub(crate) fn shows(self, state: &State, object: &NamedObject) -> bool {
-        let lock = LockId::parse(&object.name).filter(|_| object.kind == ObjectKind::Lock);
+        let lock = if object.kind == ObjectKind::Lock { LockId::parse(&object.name) } else { None };
         lock.zip(self.reader)
             .is_none_or(|(id, team)| state.team_of(&TeamObject::Lock(id)) == Some(team))
     }
@@ -120,7 +120,10 @@ fn counted_requests(ended: &[(String, ApprovalStatus)]) -> Option<String> {
 /// Counters belong to the ID of a server or a grant, and not to its name.
 fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option<String> {
     let name = &object.name;
-    let server = before.server_by_name(name).filter(|_| object.kind == ObjectKind::Server)?;
+    let server = before.server_by_name(name)?;
+    if object.kind != ObjectKind::Server {
+        return None;
+    }
     let has_limits = |grant| {
         let stack = before.stack_of(grant);
         stack.own.iter().chain(&stack.guardrails).any(|policy| !policy.limits.is_empty())
@@ -135,7 +138,10 @@ fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option
 /// Homes belong to the ID of a server too.
 fn kept_homes(before: &State, after: &State, object: &NamedObject) -> Option<String> {
     let name = &object.name;
-    let server = before.server_by_name(name).filter(|_| object.kind == ObjectKind::Server)?;
+    let server = before.server_by_name(name)?;
+    if object.kind != ObjectKind::Server {
+        return None;
+    }
     (server.upstream.stdio().is_some() && after.server(&server.id).is_none()).then(|| {
         format!(
             "each node moves the homes of server {name} that have files to `programs/kept` in its \
@@ -191,7 +197,7 @@ fn is_subject(before: &State, change: StateChange<'_>, object: &NamedObject, cou
 
 impl SideEffects {
     fn add(&mut self, before: &State, after: &State, object: &NamedObject) {
-        let lock = LockId::parse(&object.name).filter(|_| object.kind == ObjectKind::Lock);
+        let lock = if object.kind == ObjectKind::Lock { LockId::parse(&object.name) } else { None };
         let line = if let Some((policy, server)) = object.guardrail_on_server() {
             self.widens = true;
             format!("guardrail {policy} no longer applies to server {server}")
@@ -208,8 +214,8 @@ impl SideEffects {
                     holder(after.team_of(&TeamObject::Lock(id)))
                 )
             }
-        } else if let Some((policy, mark)) =
-            object.name.split_once('/').filter(|_| object.kind == ObjectKind::Mark)
+        } else if let Some((policy, mark)) = object.name.split_once('/')
+            && object.kind == ObjectKind::Mark
         {
             let former = after.former_marks(policy).find(|(name, _)| *name == mark);
             let Some(end) = former.and_then(|(_, namespaces)| namespaces.values().max()) else {

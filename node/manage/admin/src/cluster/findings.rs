@@ -60,9 +60,12 @@ async fn refresh(context: &AdminContext, age_max: Duration) {
 
 async fn probe_provider(context: &AdminContext) -> ProbeResult {
     let provider = context.broker.provider().ok();
-    let Some(provider) = provider.filter(|_| context.identity.config.sso.listen.is_some()) else {
+    let Some(provider) = provider else {
         return ProbeResult::NotTried;
     };
+    if context.identity.config.sso.listen.is_none() {
+        return ProbeResult::NotTried;
+    }
     let why = match tokio::time::timeout(PROBE_WITHIN, provider.fetch_metadata()).await {
         Ok(Ok(_)) => return ProbeResult::Works,
         Ok(Err(error)) => with_causes(&error),

@@ -170,7 +170,7 @@ pub(crate) fn check_assigned_certificate(
             let old = state.server(&put.server);
             old.is_none_or(|old| old.upstream.client_certificate() != Some(new))
         });
-        stored_fault(&context.gateway, new, respond::now(context)).filter(|_| is_new)
+        if is_new { stored_fault(&context.gateway, new, respond::now(context)) } else { None }
     });
     fault.map_or(Ok(()), |fault| {
         Err(AdminApiError::ServerInvalid(RouteError::StoredCertificate(fault.into())))

@@ -52,10 +52,12 @@ impl Planner<'_> {
 
     /// Like [`Self::stays_removed`], and reports the conflict.
     pub(crate) fn conflicts_with_removal(&mut self, access: RemovedAccess) -> bool {
-        let Some(removal) = self.whole.removal_of(&access).filter(|_| self.stays_removed(&access))
-        else {
+        let Some(removal) = self.whole.removal_of(&access) else {
             return false;
         };
+        if !self.stays_removed(&access) {
+            return false;
+        }
         let what = match &access {
             RemovedAccess::Grant(name) => format!("grant `{name}` was revoked"),
             RemovedAccess::Server { grant, server } => {

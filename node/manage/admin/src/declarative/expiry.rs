@@ -36,6 +36,9 @@ impl WantedExpiry {
     }
 
     pub(crate) fn of_role(self, old: Option<&RoleAssignment>) -> Micros {
-        old.filter(|_| !self.is_fixed).map_or(self.at, |old| old.expires)
+        match old {
+            Some(old) if !self.is_fixed => old.expires,
+            _ => self.at,
+        }
     }
 }

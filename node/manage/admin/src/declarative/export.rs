@@ -26,8 +26,9 @@ pub(crate) fn configuration(
         state.shadows().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text)),
     );
     let grants = Vec::from_iter(managed_grants(state, team).filter(|one| is_active(one, now)));
-    let of_teams = state.teams().filter(|_| team.is_none());
-    let of_teams = of_teams.flat_map(|(name, _)| inherited::of_team(name, state.team_reach(name)));
+    let teams = if team.is_none() { Vec::from_iter(state.teams()) } else { Vec::new() };
+    let of_teams =
+        teams.into_iter().flat_map(|(name, _)| inherited::of_team(name, state.team_reach(name)));
     let reach = grants.iter().filter_map(|one| inherited::of_grant(one)).chain(of_teams);
     warnings.extend(reach.map(|reach| reach.file_warning()));
     let grants = grants.into_iter().map(|one| (one.label.clone(), grant(state, one)));
@@ -39,7 +40,7 @@ pub(crate) fn configuration(
     let configuration = Configuration {
         schema: None,
         team: team.map(str::to_owned),
-        teams: crate::teams::plan::export(state).filter(|_| team.is_none()),
+        teams: if team.is_none() { crate::teams::plan::export(state) } else { None },
         guardrails: crate::guardrails::plan::export(state),
         servers: servers::export::servers(state, team, &mut warnings),
         policies: policies.collect(),

@@ -48,7 +48,9 @@ impl Describer<'_> {
                 let name = part_name(grant, part.server);
                 let mut item = item(action, "server of grant", &name, field_lines(&terms));
                 item.widens = action == Add && part.policy.is_some();
-                if let Some(policy) = part.policy.as_ref().filter(|_| action == Add) {
+                if let Some(policy) = part.policy.as_ref()
+                    && action == Add
+                {
                     self.policies.attach(&mut item, policy);
                 }
                 item
@@ -84,7 +86,9 @@ impl Describer<'_> {
         let mut item = compared("grant", &put.label, before.as_ref(), &new);
         let is_wider = old.is_none_or(|old| old.policy != put.policy || put.expires > old.expires);
         item.widens = false;
-        if let Some(policy) = put.policy.as_ref().filter(|_| is_wider) {
+        if let Some(policy) = put.policy.as_ref()
+            && is_wider
+        {
             item.widens = true;
             self.policies.attach(&mut item, policy);
             let former = old.and_then(|old| old.policy.as_ref());

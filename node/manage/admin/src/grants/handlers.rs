@@ -300,13 +300,15 @@ pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiErro
     let before = context.replica.read(|state| Some(shown(&context, state, state.grant(&grant)?)));
     let revision = change.commit("revoke grant", &revoke, unknown, held_to).await?;
     // A team that has taken its servers out of a shared grant no longer sees that grant.
-    match before.filter(|_| context.replica.read(|state| state.grant(&grant).is_none())) {
-        Some(before) => respond::object(
-            StatusCode::OK,
-            &api::Grant { status: GrantStatus::Revoked, ..before },
-            None,
-        ),
-        None => changed(change, &grant, revision),
+    match before {
+        Some(before) if context.replica.read(|state| state.grant(&grant).is_none()) => {
+            respond::object(
+                StatusCode::OK,
+                &api::Grant { status: GrantStatus::Revoked, ..before },
+                None,
+            )
+        }
+        _ => changed(change, &grant, revision),
     }
 }
 
@@ -481,8 +483,8 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
     let now = context.replica.now().max(state.now());
     let id = Uuid::from_bytes(grant.server.0).to_string();
     let server = if grant.server == ServerId::ALL { String::new() } else { id };
-    let parent = state.parent_of(&grant.id).filter(|_| grant.is_part());
-    let parts = state.parts_of(grant).filter(|_| !grant.is_part());
+    let parent = if grant.is_part() { state.parent_of(&grant.id) } else { None };
+    let parts = if grant.is_part() { Vec::new() } else { Vec::from_iter(state.parts_of(grant)) };
     let status = if grant.revoked_at.is_some() {
         GrantStatus::Revoked
     } else if grant.expires.is_some_and(|expires| now >= expires) {
@@ -511,7 +513,10 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
             .map(|former| times::time(former.until)),
         revision: grant.revision,
         address: respond::endpoint(context, state, ServerId::ALL),
-        servers: parts.map(|(prefix, part)| shown_server(context, state, &prefix, part)).collect(),
+        servers: parts
+            .into_iter()
+            .map(|(prefix, part)| shown_server(context, state, &prefix, part))
+            .collect(),
         parent: parent.map(|parent| parent.label.clone()),
         binding: state.binding(&state.token_holder(grant).id).map(Into::into),
         issuer: state.token_holder(grant).issuer().map(str::to_owned),

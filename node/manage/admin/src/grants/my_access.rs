@@ -90,7 +90,11 @@ fn check_page(
 ) -> Result<(), AdminApiError> {
     match headers.get(http::header::ORIGIN) {
         Some(origin) => {
-            (*origin == context.broker.origin()).then_some(()).ok_or(AdminApiError::OriginForbidden)
+            if *origin == context.broker.origin() {
+                Ok(())
+            } else {
+                Err(AdminApiError::OriginForbidden)
+            }
         }
         None => guard::check_same_origin(method, headers),
     }
@@ -262,10 +266,11 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
 
 /// The `own:` credentials that a grant's server is called with.
 fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
-    let route = state
-        .server(&grant.server)
-        .filter(|_| state.acting_user(grant).is_some())
-        .and_then(|server| Route::new(&server.upstream).ok());
+    let route = if state.acting_user(grant).is_some() {
+        state.server(&grant.server).and_then(|server| Route::new(&server.upstream).ok())
+    } else {
+        None
+    };
     let own =
         route.iter().flat_map(Route::references).filter(|one| matches!(one, Reference::Own(_)));
     own.map(|one| one.name().to_owned()).collect()

@@ -53,12 +53,12 @@ pub(crate) fn create(
         expires: Some(terms.expires),
         expected: 0,
     };
-    let command = match terms.issuer.filter(|_| state.version() >= RELEASE_1_1) {
-        Some(issuer) => {
+    let command = match terms.issuer {
+        Some(issuer) if state.version() >= RELEASE_1_1 => {
             let put = GrantPut { token: TokenHash::NONE_FOR_ISSUER, ..put };
             Command::GrantPutWith(Box::new(put), vec![GrantOption::Issuer(issuer.to_owned())])
         }
-        None => Command::GrantPut(put),
+        _ => Command::GrantPut(put),
     };
     Ok((command, token))
 }

@@ -74,7 +74,9 @@ impl Planner<'_> {
 
     /// Files that do not state an inherited isolation leave it as it is.
     fn isolate(&mut self, name: &str, grant: GrantId, old: Option<&Grant>, wanted: &GrantConfig) {
-        if let Some(reach) = old.and_then(inherited::of_grant).filter(|_| !wanted.isolated) {
+        if let Some(reach) = old.and_then(inherited::of_grant)
+            && !wanted.isolated
+        {
             return self.warn(reach.file_warning());
         }
         if wanted.isolated != (old.and_then(Grant::isolation) == Some(ReachOrigin::Stated)) {
@@ -114,7 +116,9 @@ impl Planner<'_> {
             }
         }
         for (name, grant) in &wanted.grants {
-            if let Some(policy) = grant.policy.as_ref().filter(|_| self.is_hooks(&grant.server)) {
+            if let Some(policy) = grant.policy.as_ref()
+                && self.is_hooks(&grant.server)
+            {
                 uses.insert(policy, (&grant.server, vec!["grants", name, "policy"]));
             }
         }
@@ -182,7 +186,10 @@ impl Planner<'_> {
     /// the files.
     pub(crate) fn renamed_to(&mut self, name: &str) -> Option<String> {
         let is_free = self.state.user_named(name).is_none();
-        let user = self.state.select_user(name).ok().filter(|_| is_free)?;
+        let user = self.state.select_user(name).ok()?;
+        if !is_free {
+            return None;
+        }
         let present = user.names.last()?.clone();
         self.warn(format!(
             "`{name}` is now named `{present}`; update the files, because a new grant or role for \

@@ -33,7 +33,7 @@ pub(super) async fn list(
         };
         let visible = state.guardrails().into_iter().filter_map(|(policy, mut scopes)| {
             scopes.retain(is_visible);
-            operations::shown(state, policy, &scopes).ok().filter(|_| !scopes.is_empty())
+            if scopes.is_empty() { None } else { operations::shown(state, policy, &scopes).ok() }
         });
         Vec::from_iter(visible)
     });

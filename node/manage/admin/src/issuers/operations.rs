@@ -45,7 +45,7 @@ fn invalid(why: impl Into<String>) -> AdminApiError {
 }
 
 fn require(holds: bool, why: &str) -> Result<(), AdminApiError> {
-    holds.then_some(()).ok_or_else(|| invalid(why))
+    if holds { Ok(()) } else { Err(invalid(why)) }
 }
 
 /// What a grant for this issuer has in place of a token. The issuer need not exist yet.

@@ -27,7 +27,7 @@ impl Planner<'_> {
             self.unlisted("issuer", &stored.name, remove.into());
         }
         for (name, issuer) in &wanted.issuers {
-            let kept = unlisted().filter(|_| !prune);
+            let kept = if prune { None } else { unlisted() };
             let kept = kept.map(|one| (&*one.name, operations::identity(&one.settings)));
             let listed = wanted.issuers.iter().filter(|(other, _)| *other < name);
             let listed = listed.map(|(name, it)| (&**name, (&*it.issuer, it.usage, &*it.audience)));
@@ -59,8 +59,9 @@ impl Describer<'_> {
                                    groups; confirm that the keys are the identity provider's";
                     item.details.push(warning.to_owned());
                 }
-                let rules = settings.rules.iter().filter(|_| item.widens);
-                let grants = rules.filter_map(|rule| self.state.issuer_grant(name, &rule.grant));
+                let rules = if item.widens { &settings.rules[..] } else { &[] };
+                let grants =
+                    rules.iter().filter_map(|rule| self.state.issuer_grant(name, &rule.grant));
                 let parts = grants.flat_map(|grant| self.state.parts_of(grant));
                 let policies = parts.filter_map(|(_, part)| part.policy.as_ref());
                 for policy in BTreeSet::from_iter(policies) {

@@ -81,12 +81,10 @@ pub(super) fn target(
     let mut target = LockTarget {
         server: new.server.as_deref().map(|name| server(state, name)).transpose()?,
         tool: None,
-        user: new
-            .user
-            .as_deref()
-            .filter(|_| !is_unseen)
-            .map(|name| user(state, name))
-            .transpose()?,
+        user: match new.user.as_deref() {
+            Some(name) if !is_unseen => Some(user(state, name)?),
+            _ => None,
+        },
         grant: new.grant.as_deref().map(|name| grant(state, name)).transpose()?,
     };
     let servers = servers_of(state, &target)?;
@@ -164,12 +162,13 @@ fn check_tool(
         return invalid("a tool's name must have 1 to 256 bytes; lock its server instead");
     }
     let has_hooks = servers.iter().any(|id| hooks::server(state, *id).is_some());
+    let built_in: &[&str] = if has_hooks { &tollbook_hooks::TOOLS } else { &[] };
     let known = || {
         servers
             .iter()
             .flat_map(|id| state.tools_of(*id))
             .map(|tool| &*tool.name)
-            .chain(tollbook_hooks::TOOLS.into_iter().filter(|_| has_hooks))
+            .chain(built_in.iter().copied())
     };
     // A server that has not listed its tools cannot confirm any name.
     if is_unlisted || known().next().is_none() || known().any(|tool| tool == name) {

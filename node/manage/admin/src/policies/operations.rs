@@ -102,10 +102,13 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     let is_of_sso = state.sso_rule_targets().any(|(_, policy)| policy == put.name);
     let grants = state.grants_with_policy(&put.name);
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
-    servers.extend(state.servers().map(|server| server.id).filter(|_| is_of_sso));
+    if is_of_sso {
+        servers.extend(state.servers().map(|server| server.id));
+    }
     // A guardrail's check gets a result after a central policy's redactions, and before a team's.
     let is_central = state.team_of_policy(&put.name).is_none();
-    let guardrails = servers.iter().filter(|_| is_central).flat_map(|id| state.guardrails_on(*id));
+    let guarded = if is_central { Vec::from_iter(servers.iter()) } else { Vec::new() };
+    let guardrails = guarded.into_iter().flat_map(|id| state.guardrails_on(*id));
     let guardrails = BTreeMap::from_iter(guardrails.map(|it| (&it.name, &it.text)));
     let hides_from = |text: &&String| {
         parsed(text).is_none_or(|it| redacts_before_check(Some(old.root()), new.root(), it.root()))

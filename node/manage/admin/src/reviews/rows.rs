@@ -184,7 +184,7 @@ impl ReviewItem {
         if past.is_some_and(|past| past.revokes) {
             row.flags.push("not_revoked".to_owned());
         }
-        let known_from = counts.last_used_from.filter(|_| usage.is_current);
+        let known_from = if usage.is_current { counts.last_used_from } else { None };
         let Some((usable_from, known_from)) = self.usable_from.zip(known_from.map(Micros)) else {
             return row;
         };

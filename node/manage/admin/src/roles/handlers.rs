@@ -123,7 +123,7 @@ pub(crate) async fn rotate(
 fn check_role_token(bearer: &AdminCredential, headers: &HeaderMap) -> Result<(), AdminApiError> {
     let is_token =
         matches!(bearer, AdminCredential::User(..)) && headers.contains_key(AUTHORIZATION);
-    is_token.then_some(()).ok_or(AdminApiError::NoRoleToken)
+    if is_token { Ok(()) } else { Err(AdminApiError::NoRoleToken) }
 }
 
 pub(crate) async fn rotate_own(

@@ -136,7 +136,7 @@ fn statefulness(
     let stated = |state: &StdioState| {
         *state != StdioState::Stateless || !old_command.is_some_and(by_library)
     };
-    let former = old.filter(|_| old_command.is_some()).map(stdio_state);
+    let former = if old_command.is_some() { old.map(stdio_state) } else { None };
     match wanted.or_else(|| former.filter(stated)).unwrap_or_default() {
         StdioState::Stateless => Some(Statefulness::Stateless),
         StdioState::Stateful => Some(Statefulness::Stateful),
@@ -182,7 +182,7 @@ fn options(
     fn or_old<'a>(new: Option<&'a str>, old: Option<&'a str>) -> Option<&'a str> {
         new.or(old).filter(|value| !value.is_empty())
     }
-    let old = old.filter(|_| new.url.is_some());
+    let old = if new.url.is_some() { old } else { None };
     let ca = or_old(new.ca.as_deref(), old.and_then(Upstream::ca));
     // Parsed first, so that only certificates are stored: the text may also hold a private key.
     let ca = ca.map(|pem| PrivateCa::parse(pem.as_bytes())).transpose();

@@ -90,7 +90,8 @@ pub(crate) fn stored_credentials(state: &State, upstream: &Upstream) -> Vec<Stri
 /// A plan shows an absent field as `(none)`, which for a sandbox limit would say the opposite.
 fn with_limits_in_words(config: &ServerConfig) -> Value {
     let mut fields = json!(config);
-    if let Some(all) = fields.as_object_mut().filter(|_| !config.command.is_empty())
+    if let Some(all) = fields.as_object_mut()
+        && !config.command.is_empty()
         && let Value::Object(sandbox) = all.entry("sandbox").or_insert_with(|| json!({}))
     {
         let limits = &config.sandbox;

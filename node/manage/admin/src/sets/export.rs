@@ -48,9 +48,11 @@ fn config(KnownSet { name, values }: KnownSet) -> Result<(String, SetConfig), Ad
                 "`{name}` has values of several kinds; remove all but one kind"
             )));
         }
-        match one.expires.filter(|_| config.expires.is_none()) {
-            Some(expires) => drop(config.expiring.insert(one.value, expires)),
-            None => config.values.push(one.value),
+        match one.expires {
+            Some(expires) if config.expires.is_none() => {
+                drop(config.expiring.insert(one.value, expires))
+            }
+            _ => config.values.push(one.value),
         }
     }
     Ok((name, config))

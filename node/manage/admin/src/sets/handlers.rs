@@ -207,7 +207,8 @@ pub(super) async fn remove(
     let unknown = || value_unknown(&context, holder, &name);
     let key = context.gateway.value_keys().open(holder)?.ok_or_else(unknown)?;
     let find = move || {
-        let mut hashes: BTreeSet<_> = set.values.keys().copied().filter(|_| asked.all).collect();
+        let mut hashes: BTreeSet<_> =
+            if asked.all { set.values.keys().copied().collect() } else { BTreeSet::new() };
         let mut missing = asked.values;
         missing.retain(|text| {
             let found = set.find(&key, text);

@@ -62,20 +62,24 @@ pub(super) fn holder(
 
 /// A team can leave its own name out of a set's.
 pub(super) fn stored_name(team: Option<&str>, name: &str) -> String {
-    team.filter(|_| team_of_set(name).0.is_none())
-        .map_or_else(|| name.to_owned(), |team| team_set(team, name))
+    match team {
+        Some(team) if team_of_set(name).0.is_none() => team_set(team, name),
+        _ => name.to_owned(),
+    }
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), AdminApiError> {
     let (team, own) = team_of_set(name);
-    (is_label(own) && team.is_none_or(tollbook_state::is_team_name)).then_some(()).ok_or_else(
-        || {
+    if is_label(own) && team.is_none_or(tollbook_state::is_team_name) {
+        Ok(())
+    } else {
+        Err({
             invalid(format!(
                 "`{}` is not a valid set name; use 1 to 32 characters from `a-z 0-9 _ -`",
                 shortened(name)
             ))
-        },
-    )
+        })
+    }
 }
 
 pub(super) fn kind_named(name: &str) -> Result<ValueKind, AdminApiError> {
@@ -199,7 +203,8 @@ impl SetSnapshot {
             };
             return Err(invalid(format!("nothing was added, because {conflict}; {advice}")));
         }
-        let only = |all: &BTreeSet<ValueKind>| all.first().copied().filter(|_| all.len() == 1);
+        let only =
+            |all: &BTreeSet<ValueKind>| if all.len() == 1 { all.first().copied() } else { None };
         let of_values = only(&stored).filter(|kind| kinds.is_empty() || kinds.contains(kind));
         let kind = asked.or_else(|| only(&kinds)).or(of_values).ok_or_else(|| {
             let why = declared.missing(name).unwrap_or_else(|| {
@@ -246,7 +251,10 @@ impl SetSnapshot {
     pub(super) fn remove(&self, actor: &str, key: &ValueKey, hashes: &[ValueHash]) -> Vec<Command> {
         let fingerprint =
             |hash| {
-                let stored = self.values.get(hash).filter(|_| self.holder != SetHolder::Shared)?;
+                let stored = self.values.get(hash)?;
+                if self.holder == SetHolder::Shared {
+                    return None;
+                }
                 Some(key.fingerprint(
                     ValueKind::named(&stored.kind)?,
                     &key.decrypt(hash, &stored.sealed)?,

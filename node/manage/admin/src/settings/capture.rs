@@ -102,7 +102,7 @@ fn changed(
     }
     if let Some(bytes) = change.limit_bytes {
         let limit = u32::try_from(bytes).ok();
-        let limit = limit.filter(|_| LIMIT_BYTES.contains(&bytes));
+        let limit = if LIMIT_BYTES.contains(&bytes) { limit } else { None };
         setting.limit_bytes = limit.ok_or("the size limit must be at most 16 MiB")?;
     }
     if let Some(seconds) = change.retention_seconds {

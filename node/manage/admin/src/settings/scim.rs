@@ -244,7 +244,7 @@ pub(crate) fn describe(
         } else {
             "the token is deleted, and deactivations no longer reach the gateway"
         }));
-        let rules = state.sign_in_rules().filter(|_| !groups.is_empty());
+        let rules = if groups.is_empty() { None } else { state.sign_in_rules() };
         for policy in rules.into_iter().flat_map(|it| sso_policies(&it.text)) {
             policies.attach(&mut item, &policy);
         }

@@ -84,7 +84,7 @@ pub(crate) fn team_warning(view: &State, team: Option<&str>, rules: &Rules) -> O
 fn check_untagged(rules: &Rules) -> Result<(), AdminApiError> {
     let why = "a grant rule cannot have `team`; each team applies its own rules, with `--team`";
     let is_untagged = rules.grants.iter().all(|rule| rule.team.is_none());
-    is_untagged.then_some(()).ok_or_else(|| AdminApiError::Team(why.to_owned()))
+    if is_untagged { Ok(()) } else { Err(AdminApiError::Team(why.to_owned())) }
 }
 
 /// The stored rules as they are applied: the central document, or a team's.
@@ -94,7 +94,7 @@ pub(crate) fn document(state: &State, team: Option<&str>) -> Option<Value> {
         return Some(central);
     };
     // A team's view has only that team's rules, and no `version`.
-    let own = central.get("grants").filter(|_| central.get("version").is_none()).cloned();
+    let own = if central.get("version").is_none() { central.get("grants").cloned() } else { None };
     Some(json!({
         "grants": own.unwrap_or_else(|| of_teams.remove(team).unwrap_or_default().into()),
     }))

@@ -84,7 +84,7 @@ fn of_server(
     for name in upstream.into_iter().flat_map(|it| servers::describe::stored_credentials(state, it))
     {
         let credential = TeamObject::Credential(name.clone());
-        let team = state.team_of(&credential).filter(|_| !moved.contains(&credential));
+        let team = if moved.contains(&credential) { None } else { state.team_of(&credential) };
         lines.extend(team.filter(|team| Some(*team) != to).map(|team| {
             format!("it still gets the credential {name}, which team {team} can change or remove")
         }));
@@ -112,7 +112,11 @@ fn of_policy(state: &State, name: &str, moved: &[TeamObject], to: Option<&str>) 
         (Some(_), Some(_)) | (None, None) => None,
     };
     let lines = [
-        check_order.filter(|_| redacts_what_guardrails_check(state, policy)).map(str::to_owned),
+        if redacts_what_guardrails_check(state, policy) {
+            check_order.map(str::to_owned)
+        } else {
+            None
+        },
         (!marks.is_empty() && state.version() < RELEASE_1_2)
             .then(|| "it no longer finds its marks, because a node is not upgraded yet".to_owned()),
         (!left.is_empty()).then(|| format!("it no longer shares new marks with {left}")),

@@ -19,7 +19,7 @@ pub(crate) fn unknown(name: &str) -> AdminApiError {
 }
 
 pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
-    state.has_team(name).then_some(()).ok_or_else(|| unknown(name))
+    if state.has_team(name) { Ok(()) } else { Err(unknown(name)) }
 }
 
 /// Rejects the name of a team's new object, unless it is in the team's namespace.

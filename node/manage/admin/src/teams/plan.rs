@@ -102,9 +102,10 @@ impl Planner<'_> {
             .map(|name| ("policies", name, state.policy(name).map(|_| state.team_of_policy(name))));
         // Central files may have a grant for a team's servers, under a name that is not the team's.
         let grants = wanted.grants.keys().map(|name| {
-            let stored = state.grant_by_label(name).filter(|_| team.is_none());
-            let of =
-                |grant| state.team_of_grant(grant).filter(|_| !is_in_files_of(state, grant, None));
+            let stored = if team.is_none() { state.grant_by_label(name) } else { None };
+            let of = |grant| {
+                if is_in_files_of(state, grant, None) { None } else { state.team_of_grant(grant) }
+            };
             ("grants", name, stored.map(of))
         });
         for (section, name, stored) in servers.chain(policies).chain(grants) {

@@ -129,8 +129,11 @@ fn identify(
     headers: &HeaderMap,
 ) -> Result<(AdminCredential, Option<TokenHash>), AdminApiError> {
     check_names(context, headers)?;
-    let session = sessions::of_cookie(headers, &cookie_name(headers))
-        .filter(|_| !headers.contains_key(AUTHORIZATION));
+    let session = if headers.contains_key(AUTHORIZATION) {
+        None
+    } else {
+        sessions::of_cookie(headers, &cookie_name(headers))
+    };
     let Some(session) = session else {
         return Ok((bearer_of(context, &presented(headers)?)?, None));
     };
@@ -175,9 +178,11 @@ pub(crate) fn check_same_origin(method: &Method, headers: &HeaderMap) -> Result<
     let is_near =
         headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
     let needs_origin = !method.is_safe() || headers.contains_key(ORIGIN);
-    (is_near && (!needs_origin || has_own_origin(headers)))
-        .then_some(())
-        .ok_or(AdminApiError::OriginForbidden)
+    if is_near && (!needs_origin || has_own_origin(headers)) {
+        Ok(())
+    } else {
+        Err(AdminApiError::OriginForbidden)
+    }
 }
 
 /// Checks `Host` and `Origin`. A web page in the operator's browser can reach a loopback listener
@@ -312,7 +317,7 @@ fn check_still_valid(
         return holder(context, bearer).map(drop);
     };
     let is_valid = context.admins.has_id(id);
-    is_valid.then_some(()).ok_or(AdminApiError::TokenUnknown)
+    if is_valid { Ok(()) } else { Err(AdminApiError::TokenUnknown) }
 }
 
 /// Aborts a streamed response when its reader's token, role or session ends.

@@ -231,7 +231,7 @@ fn tags(mut text: &str, revisions: &mut Vec<u64>) -> Option<()> {
         }
         let weak = text.strip_prefix("W/");
         let (tag, rest) = weak.unwrap_or(text).strip_prefix('"')?.split_once('"')?;
-        let revision: Option<u64> = tag.parse().ok().filter(|_| weak.is_none());
+        let revision: Option<u64> = if weak.is_none() { tag.parse().ok() } else { None };
         revisions.extend(revision);
         has_tag = true;
         text = rest.trim_start_matches([' ', '\t']);

@@ -95,7 +95,7 @@ fn require_in(
         None => (vec![StaffRole::Administrator], Vec::new(), false),
         Some(staff) => (
             Vec::from_iter(state.roles_in(staff, None)),
-            Vec::from_iter(state.roles_in(staff, team).filter(|_| team.is_some())),
+            if team.is_some() { Vec::from_iter(state.roles_in(staff, team)) } else { Vec::new() },
             !state.role_servers(&staff.user).is_empty(),
         ),
     });

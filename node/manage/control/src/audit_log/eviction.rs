@@ -80,9 +80,12 @@ pub async fn evict_regularly(audit_log: Arc<AuditLog>) {
 async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     let cluster = &audit_log.cluster;
     let keep = audit_log.identity.config.archive.keep_local;
-    let Some(keep) = keep.filter(|_| cluster.status().leads) else {
+    let Some(keep) = keep else {
         return Ok(());
     };
+    if !cluster.status().leads {
+        return Ok(());
+    }
     let (is_possible, from, previous) = cluster.read(|state| {
         (
             state.version() >= CUSTODY && !state.user_import_is_due(),
@@ -148,7 +151,9 @@ async fn follow(audit_log: &AuditLog, progress: &mut EvictionProgress) -> Evicti
     let is_all_pruned = both.0 >= both.1;
     let prepare = move || -> EvictionResult<()> {
         // A node that joined later has no hashes of its own for where the retained log begins.
-        if let Some(pruned) = pruned.filter(|_| !is_all_pruned) {
+        if let Some(pruned) = pruned
+            && !is_all_pruned
+        {
             dir::keep_edge(&log, pruned.before, &pruned.edge)?;
         }
         Ok(evicted.load_catalog()?)

@@ -101,10 +101,12 @@ pub async fn prune_daily(audit_log: Arc<AuditLog>) {
         });
         let is_early =
             last_attempt.is_some_and(|(next, then)| then == terms && clock.moment() < next);
-        let Some((time, at_most)) = due.filter(|_| audit_log.cluster.status().leads && !is_early)
-        else {
+        let Some((time, at_most)) = due else {
             continue;
         };
+        if !audit_log.cluster.status().leads || is_early {
+            continue;
+        }
         if let Err(error) = prune_expired(&audit_log, time, at_most).await
             && !audit_log.gateway.health.stopping.is_cancelled()
         {

@@ -418,7 +418,7 @@ fn welcome(
     let origin = entrance.identity.config.cluster.origin.clone();
     let authority = entrance.identity.dir.authority(&origin)?;
     let seal = entrance.identity.dir.seal_keys()?.into_iter().next();
-    let seal = seal.filter(|_| speaks >= VAULT);
+    let seal = if speaks >= VAULT { seal } else { None };
     let now = entrance.identity.clock.wall();
     let certificate = authority.issue(number.into(), key, now, CERTIFICATE_LIFE)?;
     let log_key = entrance.replica.read(crate::log_key_store::current);

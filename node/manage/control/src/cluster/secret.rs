@@ -88,7 +88,7 @@ impl Greeting {
 impl ClusterSecret {
     /// Reads the secret. `None` if the settings describe a single node. Blocks.
     pub(super) fn read(settings: &BootstrapSettings) -> Result<Option<Self>, ClusterSecretError> {
-        let file = settings.secret_file.as_ref().filter(|_| settings.nodes.len() > 1);
+        let file = if settings.nodes.len() > 1 { settings.secret_file.as_ref() } else { None };
         let Some((file, (first, _))) = file.zip(settings.members().next()) else {
             return Ok(None);
         };
@@ -167,7 +167,7 @@ impl ClusterSecret {
 /// Compares in constant time.
 fn check(expected: blake3::Hash, given: &str) -> Result<(), String> {
     let is_equal = blake3::Hash::from_hex(given).is_ok_and(|given| given == expected);
-    is_equal.then_some(()).ok_or_else(|| MISMATCH.to_owned())
+    if is_equal { Ok(()) } else { Err(MISMATCH.to_owned()) }
 }
 
 impl SecretAdmission<'_> {

@@ -66,14 +66,14 @@ impl ArchiveSettings {
             return Some(text.into());
         }
         let url = url::Url::parse(text).ok()?;
-        url.to_file_path().ok().filter(|_| url.scheme() == "file")
+        if url.scheme() == "file" { url.to_file_path().ok() } else { None }
     }
 
     /// The role that the node assumes. An access key takes precedence, so that a command on
     /// another machine can use a node's configuration file.
     #[must_use]
     pub fn assumed_role(&self) -> Option<AwsRole> {
-        AwsRole::parse(self.role.as_deref()?).filter(|_| self.credentials.is_none())
+        if self.credentials.is_none() { AwsRole::parse(self.role.as_deref()?) } else { None }
     }
 
     /// A setting that any use of the archive lacks, and the one that needs it.

@@ -55,7 +55,8 @@ impl ConfigLayers {
             let at = place(section.span().start);
             let section = section.get_ref();
             let known = former_names::in_section(section);
-            let Some(body) = body.get_ref().as_table().filter(|_| !known.is_empty()) else {
+            let body = if known.is_empty() { None } else { body.get_ref().as_table() };
+            let Some(body) = body else {
                 return Err(unknown(at, "section", section, &keys::sections()));
             };
             for (name, value) in body {
@@ -127,7 +128,8 @@ impl ConfigLayers {
         let result = self.config.set(key, given);
         let earlier = layer.insert(key.to_string(), (spelling, place.clone()));
         // Parsed values are compared, so `60s` agrees with `1m`.
-        let conflict = earlier.filter(|_| before != key.written(&mut self.config));
+        let has_changed = before != key.written(&mut self.config);
+        let conflict = if has_changed { earlier } else { None };
         let wanted = match (result, conflict) {
             (Err(wanted), _) => wanted.to_owned(),
             (Ok(()), Some((other, at))) => format!(

@@ -96,7 +96,10 @@ fn split_value(json: &[u8]) -> Option<(ScalarField<'_>, &[u8])> {
             length += 1;
         }
     }
-    let (json, after) = json.split_at_checked(length).filter(|_| length > 0)?;
+    let (json, after) = json.split_at_checked(length)?;
+    if length <= 0 {
+        return None;
+    }
     Some((ScalarField { json, has_escape }, after))
 }
 

@@ -114,7 +114,9 @@ impl DataDirBuilder {
         let dir = &self.dir;
         dir.store_log_key(keys.log.as_ref())?;
         write_atomically(&dir.path(SESSION_KEY), &*keys.session, 0o600)?;
-        if let Some(seal) = keys.seal.as_ref().filter(|_| config.seal.key.is_none()) {
+        if let Some(seal) = keys.seal.as_ref()
+            && config.seal.key.is_none()
+        {
             dir.store_seal_keys(std::slice::from_ref(seal))?;
         }
         let admin = Token::generate(TokenClass::Admin).map_err(DirError::Random)?;

@@ -59,7 +59,7 @@ pub(super) fn check(
     let is_member = |name: &str| status.members.values().any(|one| one.peer.name == name);
     let absent = bootstrap.members().filter(|(name, _)| !is_member(name));
     // Once the cluster has formed, a listed node that is no member was removed on purpose.
-    let awaited = absent.filter(|_| admitted < bootstrap.nodes.len());
+    let awaited = if admitted < bootstrap.nodes.len() { absent } else { None };
     let remedy = match probe.cluster.read(State::two_person) == TwoPersonMode::Everything {
         true => {
             "put an approved token from `tollbook cluster token` into its \

@@ -99,7 +99,8 @@ fn check_signatures(audit_log: &AuditLog) -> Option<Diagnosis> {
     let signed = *audit_log.signed.borrow();
     let size = audit_log.cluster.read(|state| state.head().map_or(0, Head::size));
     // A lost quorum has its own finding.
-    let waiting = size.checked_sub(signed).filter(|_| audit_log.gateway.health.has_quorum());
+    let waiting =
+        if audit_log.gateway.health.has_quorum() { size.checked_sub(signed) } else { None };
     let waiting = waiting.filter(|records| *records > 0)?;
     let oldest = metrics::time_of_record(audit_log, signed)?;
     let since = oldest.max(audit_log.identity.started);

@@ -135,7 +135,7 @@ pub(super) async fn prepare_all(
         }
     }
     let is_majority = confirmed > voters / 2;
-    is_majority.then_some(()).ok_or(LogKeyError::Quorum)
+    if is_majority { Ok(()) } else { Err(LogKeyError::Quorum) }
 }
 
 /// Keeps this node's key files in step with the state, until the node stops. A node that missed a

@@ -96,15 +96,19 @@ fn cluster(audit_log: &AuditLog, scrape: &mut Scrape) {
     let voters = status.members.values().filter(|member| member.voter);
     scrape.count(&table::VOTERS, &[], voters.count() as u64);
     let others = status.members.iter().filter(|(id, _)| **id != status.node);
-    for (_, member) in others.filter(|_| status.leads) {
-        let peer = &[&*member.peer.name];
-        scrape.flag(&table::PEER_UP, peer, member.is_up());
-        let lag = (status.last_log.unwrap_or(0)).saturating_sub(member.matched.unwrap_or(0));
-        scrape.count(&table::REPLICATION_LAG, peer, lag);
-        if let Some(heard) = member.heard.filter(|_| member.is_up()) {
-            let offset = seconds(heard.ahead_us.unsigned_abs());
-            let offset = if heard.ahead_us < 0 { -offset } else { offset };
-            scrape.number(&table::CLOCK_OFFSET, peer, offset);
+    if status.leads {
+        for (_, member) in others {
+            let peer = &[&*member.peer.name];
+            scrape.flag(&table::PEER_UP, peer, member.is_up());
+            let lag = (status.last_log.unwrap_or(0)).saturating_sub(member.matched.unwrap_or(0));
+            scrape.count(&table::REPLICATION_LAG, peer, lag);
+            if let Some(heard) = member.heard
+                && member.is_up()
+            {
+                let offset = seconds(heard.ahead_us.unsigned_abs());
+                let offset = if heard.ahead_us < 0 { -offset } else { offset };
+                scrape.number(&table::CLOCK_OFFSET, peer, offset);
+            }
         }
     }
     scrape.add(&table::SYNC_SECONDS, &[], sync_times(&audit_log.cluster.stats()));
@@ -130,9 +134,9 @@ fn sync_times(stats: &Stats) -> CountedHistogram {
         let is_last = power + 1 == stats.sync_micros.len();
         let bound =
             if is_last { f64::INFINITY } else { seconds(1 << power.max(SYNC_BUCKET_FIRST)) };
-        match buckets.last_mut().filter(|_| power <= SYNC_BUCKET_FIRST) {
-            Some((_, first)) => *first += count,
-            None => buckets.push((bound, count)),
+        match buckets.last_mut() {
+            Some((_, first)) if power <= SYNC_BUCKET_FIRST => *first += count,
+            _ => buckets.push((bound, count)),
         }
     }
     let sum = seconds(stats.sync_micros_sum);
@@ -196,7 +200,7 @@ fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
 /// None if this node does not have the record.
 pub(crate) fn time_of_record(audit_log: &AuditLog, index: u64) -> Option<Micros> {
     let (found, record) = Records::open(&audit_log.identity.dir.log(), index).ok()?.next()?.ok()?;
-    time_of(str::from_utf8(&record).ok()?).filter(|_| found == index)
+    if found == index { time_of(str::from_utf8(&record).ok()?) } else { None }
 }
 
 fn process(audit_log: &AuditLog, scrape: &mut Scrape) {

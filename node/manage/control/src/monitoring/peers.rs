@@ -21,19 +21,25 @@ pub async fn watch(gateway: Arc<Gateway>) {
         let status = gateway.members.status();
         silent.retain(|id, _| status.leads && status.members.contains_key(id));
         let others = status.members.iter().filter(|(id, _)| **id != status.node);
-        for (id, member) in others.filter(|_| status.leads) {
-            let checks = silent.entry(*id).or_default();
-            let node = &*member.peer.name;
-            if member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY) {
-                if std::mem::take(checks) >= SILENT_CHECKS {
-                    tracing::info!(node, "a member is responding again");
+        if status.leads {
+            for (id, member) in others {
+                let checks = silent.entry(*id).or_default();
+                let node = &*member.peer.name;
+                if member.heard.is_some_and(|heard| heard.ago < CHECK_EVERY) {
+                    if std::mem::take(checks) >= SILENT_CHECKS {
+                        tracing::info!(node, "a member is responding again");
+                    }
+                    continue;
                 }
-                continue;
-            }
-            *checks = checks.saturating_add(1);
-            if *checks == SILENT_CHECKS {
-                let address = &*member.peer.peer_address;
-                tracing::warn!(node, address, "a member is not responding; see `tollbook status`");
+                *checks = checks.saturating_add(1);
+                if *checks == SILENT_CHECKS {
+                    let address = &*member.peer.peer_address;
+                    tracing::warn!(
+                        node,
+                        address,
+                        "a member is not responding; see `tollbook status`"
+                    );
+                }
             }
         }
         let has_quorum = !gateway.health.unready().contains(&"no_quorum");

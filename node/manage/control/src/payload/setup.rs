@@ -96,8 +96,8 @@ impl CaptureSetup {
         } else if self.is_new {
             Some(CaptureSetting::new_cluster(state.version()))
         } else {
-            let retention = self.replay_retention.filter(|_| !began_here(state));
-            retention.map(|retention| for_replay(retention, state.version()))
+            let retention = self.replay_retention?;
+            (!began_here(state)).then(|| for_replay(retention, state.version()))
         }
     }
 }

@@ -274,7 +274,9 @@ impl<'p> Replayer<'p> {
         }
         // A call has one shadow decision, which may be that of another policy's shadow.
         let own = self.subject.is_guardrail.then_some(&self.subject.name);
-        (call.shadow_of.as_ref() == own).then_some(())?;
+        if call.shadow_of.as_ref() != own {
+            return None;
+        }
         // A shadow is evaluated without the other policies' limits.
         if call.rule.as_deref().is_some_and(|rule| self.subject.is_foreign_rule(rule))
             && call.reason.as_deref() == Some("limit")
@@ -362,7 +364,8 @@ impl<'p> Replayer<'p> {
         let replica = &self.keys.replica;
         Ok(CallInputs {
             name: owner.map(String::from),
-            groups: replica.read(|state| state.groups_for_rules(owner.filter(|_| needed.groups))),
+            groups: replica
+                .read(|state| state.groups_for_rules(if needed.groups { owner } else { None })),
             claims: None,
             time: draft.local_time(call.t),
             // A draft would be applied today, under the newest edition.

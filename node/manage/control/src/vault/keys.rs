@@ -113,9 +113,12 @@ impl SealKeys {
     pub(super) fn forget(&self, opens_all: impl Fn(&Token) -> bool) {
         let mut tokens = self.tokens.write();
         let newest = tokens.first().filter(|newest| opens_all(newest)).cloned();
-        let Some(newest) = newest.filter(|_| self.are_self_managed() && tokens.len() > 1) else {
+        let Some(newest) = newest else {
             return;
         };
+        if !self.are_self_managed() || tokens.len() <= 1 {
+            return;
+        }
         match self.dir.store_seal_keys(std::slice::from_ref(&newest)) {
             Ok(()) => *tokens = vec![newest],
             Err(error) => tracing::warn!(%error,
@@ -163,7 +166,7 @@ impl SealKeys {
     /// The key to send to members that lack it; `None` if the keys are managed externally.
     pub(super) fn key_for_peers(&self) -> Option<Token> {
         let tokens = self.tokens.read();
-        tokens.first().filter(|_| self.are_self_managed()).cloned()
+        if self.are_self_managed() { tokens.first().cloned() } else { None }
     }
 }
 

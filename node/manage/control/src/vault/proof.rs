@@ -74,7 +74,9 @@ impl Vault {
         let (nonce, vault, wrapped) = read().ok_or("unreadable")?;
         let handed_on = question.seal_key.map(Zeroizing::new);
         // A node with `[seal] key` uses only the configured key.
-        if let Some(text) = handed_on.filter(|_| self.keys.are_self_managed()) {
+        if let Some(text) = handed_on
+            && self.keys.are_self_managed()
+        {
             let key =
                 Token::parse_as(TokenClass::Seal, &text).map_err(|error| error.to_string())?;
             self.keys.take(key).map_err(|error| told(&error))?;

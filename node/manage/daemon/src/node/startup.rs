@@ -78,7 +78,7 @@ impl StartupSequence<'_> {
     fn check_log_key(&self) -> Result<(), NodeError> {
         let first = self.cluster.read(|state| {
             let key = state.log_key().map(str::to_owned);
-            key.filter(|_| state.log_key_changes().is_empty())
+            if state.log_key_changes().is_empty() { key } else { None }
         });
         let ours = self.identity.log_keys.in_file().map(|key| key.to_string());
         match first.zip(ours) {

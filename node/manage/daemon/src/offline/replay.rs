@@ -301,7 +301,7 @@ impl<'a> StateReplay<'a> {
             self.run(ConsoleCommand::Force { actor, setting, reason });
         }
         let is_set = self.state.two_person() == setting;
-        is_set.then_some(()).ok_or(ReplayError::Refused("the two-person setting"))
+        if is_set { Ok(()) } else { Err(ReplayError::Refused("the two-person setting")) }
     }
 
     /// Applies a command as an entry of its own, and returns whether the state has accepted it.

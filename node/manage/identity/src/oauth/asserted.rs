@@ -37,7 +37,7 @@ impl TokenBroker {
         let known_name = self.store.replica.read(name_of);
         let is_trusted =
             given.trust_email == Some(true) || !claims.is_unverified_email(&given.owner);
-        let claimed_name = claims.text(&given.owner).filter(|_| is_trusted);
+        let claimed_name = if is_trusted { claims.text(&given.owner) } else { None };
         // `missing_groups` describes ID tokens. Most assertions have no groups claim at all.
         let has_groups = given.groups.iter().any(|name| claims.find(name).is_some());
         let groups = has_groups.then(|| provider.groups(&claims)).transpose()?;

@@ -54,7 +54,10 @@ pub fn verify(
 /// The thumbprint of the key in a proof's header, and the claims that this key has signed.
 fn signed_claims(proof: &str) -> Option<(String, ProofClaims)> {
     let jwt = UnverifiedJwt::parse(proof.as_bytes()).ok()?;
-    let jwk = jwt.header("jwk").filter(|_| jwt.header("typ").is_some_and(|it| it == PROOF_TYPE))?;
+    let jwk = jwt.header("jwk")?;
+    if !jwt.header("typ").is_some_and(|it| it == PROOF_TYPE) {
+        return None;
+    }
     let thumbprint = thumbprint(jwk)?;
     let mut key = Jwk::deserialize(jwk).ok()?;
     // The proof has only this key, whatever ID it gives it.

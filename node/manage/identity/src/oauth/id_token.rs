@@ -59,7 +59,11 @@ pub(crate) fn check_claims(
     if !issuers.contains(&jwt.text("iss").ok_or(JwtFault::Claims)?) {
         return Err(JwtFault::Issuer);
     }
-    audiences.iter().any(|audience| jwt.is_for(audience)).then_some(()).ok_or(JwtFault::Audience)
+    if audiences.iter().any(|audience| jwt.is_for(audience)) {
+        Ok(())
+    } else {
+        Err(JwtFault::Audience)
+    }
 }
 
 /// Why an ID token or a client's assertion is rejected.

@@ -13,7 +13,7 @@ pub(crate) fn can_match(entry: &str) -> bool {
 fn prefix(entry: &str) -> Option<Url> {
     let before = entry.strip_suffix('*').filter(|text| !text.contains('*'))?;
     let is_in_path = Url::parse(entry).ok()?.path().ends_with('*');
-    Url::parse(before).ok().filter(|_| is_in_path)
+    if is_in_path { Url::parse(before).ok() } else { None }
 }
 
 /// Whether an entry allows this address.

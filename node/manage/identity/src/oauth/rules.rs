@@ -172,7 +172,8 @@ pub enum RulesError {
 fn explain(text: &str, source: serde_json::Error) -> RulesError {
     let line = text.lines().nth(source.line().saturating_sub(1));
     let rest = line.and_then(|line| line.get(source.column().saturating_sub(1)..));
-    let rest = rest.filter(|_| source.is_syntax()).unwrap_or_default();
+    let rest = if source.is_syntax() { rest } else { None };
+    let rest = rest.unwrap_or_default();
     let advice = if rest.starts_with("```") {
         "they contain a Markdown code fence; remove it"
     } else if ["//", "/*", "#"].iter().any(|mark| rest.starts_with(mark)) {
@@ -195,7 +196,7 @@ impl Rules {
         let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
         rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
         let check = |holds: bool, member, wanted| {
-            holds.then_some(()).ok_or(RulesError::Value { member, wanted })
+            if holds { Ok(()) } else { Err(RulesError::Value { member, wanted }) }
         };
         let provider = &rules.provider;
         check(rules.version == "1", "version", "be \"1\"")?;
@@ -278,10 +279,14 @@ impl Rules {
     /// Additional checks for a new document. One that an earlier release stored need not pass them.
     pub fn check_new(&self) -> Result<(), RulesError> {
         let can_match = self.redirects.iter().all(|entry| redirects::can_match(entry));
-        can_match.then_some(()).ok_or(RulesError::Value {
-            member: "redirects",
-            wanted: "have `*` only at the end of a path, as in `https://app.example/oauth/*`",
-        })
+        if can_match {
+            Ok(())
+        } else {
+            Err(RulesError::Value {
+                member: "redirects",
+                wanted: "have `*` only at the end of a path, as in `https://app.example/oauth/*`",
+            })
+        }
     }
 
     /// The groups that any rule names.
@@ -440,7 +445,8 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Reference>, D::Er
 /// The grant rules of a document that has nothing else, as that of a team has.
 pub fn team_grants(text: &str) -> Option<Value> {
     let mut fields: serde_json::Map<String, Value> = serde_json::from_str(text).ok()?;
-    fields.remove("grants").filter(|_| fields.is_empty())
+    let grants = fields.remove("grants")?;
+    fields.is_empty().then_some(grants)
 }
 
 #[cfg(test)]

@@ -78,11 +78,13 @@ impl AuthorizationServer {
             return Err(Rejected::request("PKCE with `S256` is required"));
         }
         let mut waiting = client.clone();
-        if let Some(key) = asked.get("dpop_jkt").filter(|_| self.offers_dpop()) {
+        if let Some(key) = asked.get("dpop_jkt")
+            && self.offers_dpop()
+        {
             waiting.challenge = bound_challenge(&client.challenge, key.trim_end_matches('='));
         }
         let choices = self.servers_meant(asked)?;
-        let only = choices.first().filter(|_| choices.len() == 1);
+        let only = if choices.len() == 1 { choices.first() } else { None };
         let to = &client.redirect;
         let place = match (to.scheme(), to.host_str()) {
             _ if is_loopback(to) => "an application on this computer".to_owned(),
@@ -106,7 +108,7 @@ impl AuthorizationServer {
             "Allow a client to use {} on your behalf?",
             only.map_or("a server", |name| name)
         );
-        let choices: Vec<_> = choices.iter().filter(|_| only.is_none()).collect();
+        let choices = if only.is_none() { Vec::from_iter(&choices) } else { Vec::new() };
         self.begin(
             &flow,
             headers,
@@ -170,7 +172,10 @@ impl AuthorizationServer {
 
     pub(super) fn hooks_server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| {
-            let server = state.server_by_name(name).filter(|_| state.version() >= RELEASE_1_1)?;
+            let server = state.server_by_name(name)?;
+            if state.version() < RELEASE_1_1 {
+                return None;
+            }
             server.upstream.is_hooks().then_some(server.id)
         })
     }

@@ -41,7 +41,9 @@ pub(super) struct TokenClient {
 /// marked, because a request can omit the client ID, and a document can change.
 pub(super) fn client_hash(id: &str, is_confidential: bool) -> [u8; 32] {
     let mut hash: [u8; 32] = Sha256::digest(id).into();
-    if let Some(start) = hash.first_chunk_mut().filter(|_| is_confidential) {
+    if let Some(start) = hash.first_chunk_mut()
+        && is_confidential
+    {
         *start = CONFIDENTIAL;
     }
     hash
@@ -57,7 +59,10 @@ pub(super) fn is_same_client(client: Option<[u8; 32]>, owner: &[u8; 32]) -> bool
 fn basic_id(headers: &HeaderMap) -> Option<String> {
     let (scheme, both) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let both = Base64::decode_vec(both.trim()).ok();
-    let both = both.filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let both = both?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
     // An id that is a URL has colons, and not every client encodes them.
     let (id, _secret) = str::from_utf8(&both).ok()?.rsplit_once(':')?;
     let mut decoded = url::form_urlencoded::parse(id.as_bytes());
@@ -182,7 +187,8 @@ impl AuthorizationServer {
         }
         let provider = self.broker.provider().ok();
         let has_document = url::Url::parse(id).is_ok();
-        let provider = provider.filter(|_| has_document).ok_or_else(|| {
+        let provider = if has_document { provider } else { None };
+        let provider = provider.ok_or_else(|| {
             rejected("a key needs a trusted issuer with the use `client`, or a metadata document")
         })?;
         let urls = ["", "/token", "/revoke"].map(|path| self.broker.url(path));
@@ -230,8 +236,10 @@ impl AuthorizationServer {
             .finalize_xof()
             .fill(&mut used.hash);
         let is_new = is_applied(&store.commit(SenderCommand::UseProof(used)).await?)?;
-        is_new
-            .then_some(())
-            .ok_or_else(|| rejected("it was used before; send a new one with each request"))
+        if is_new {
+            Ok(())
+        } else {
+            Err(rejected("it was used before; send a new one with each request"))
+        }
     }
 }

@@ -63,7 +63,8 @@ async fn fetch(id: &str, provider: &Provider) -> Result<(ClientMetadata, Duratio
     let (document, mut lifetime) = provider.fetcher.document(id).await?.unwrap_or_default();
     let is_own = document.get("client_id").is_some_and(|own| own == id);
     let client = ClientMetadata::deserialize(&document).ok();
-    let mut client = client.filter(|_| is_own).ok_or_else(|| {
+    let client = if is_own { client } else { None };
+    let mut client = client.ok_or_else(|| {
         invalid("this client's metadata document is missing or belongs to another client")
     })?;
     if is_confidential(&document)? {

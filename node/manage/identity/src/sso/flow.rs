@@ -137,7 +137,7 @@ impl AuthorizationServer {
         let life = life.as_secs();
         for (number, part) in sealed.as_bytes().chunks(COOKIE_BYTES_MAX).enumerate() {
             let name = part_name(&flow.attempt.state, number);
-            let value = str::from_utf8(part).ok().filter(|_| life > 0).unwrap_or_default();
+            let value = if life > 0 { str::from_utf8(part).unwrap_or_default() } else { "" };
             // With `Strict`, the cookie would be missing when the provider sends the browser back.
             let cookie = format!(
                 "{prefix}{name}={value}; Max-Age={life}; Path=/; HttpOnly; SameSite=Lax{secure}"

@@ -220,7 +220,7 @@ impl AuthorizationServer {
             named.is_none_or(|(named, _)| named == server || server == ServerId::ALL)
         };
         let other = || Rejected::bad("invalid_target", "the sign-in is for another server");
-        fits.then_some(()).ok_or_else(other)
+        if fits { Ok(()) } else { Err(other()) }
     }
 
     /// Stores the hashes of new tokens with this command, and returns the token response.

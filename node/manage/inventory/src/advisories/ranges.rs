@@ -98,7 +98,10 @@ fn bound(event: &OsvEvent) -> Result<(RangeBound, &str), String> {
         (RangeBound::Limit, &event.limit),
     ];
     let mut present = (fields.into_iter()).filter_map(|(bound, it)| Some((bound, it.as_deref()?)));
-    let only = present.next().filter(|_| present.next().is_none());
+    let only = match (present.next(), present.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    };
     only.ok_or_else(|| {
         "an event must have exactly one of `introduced`, `fixed`, `last_affected` and `limit`"
             .to_owned()

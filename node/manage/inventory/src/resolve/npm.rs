@@ -86,7 +86,10 @@ pub(super) fn from_npx(process: &ServerProcess<'_>, arguments: &[String]) -> Opt
     let mut on_path = path.filter(|folder| folder.ends_with("node_modules/.bin"));
     let package = on_path.find_map(|folder| installed(folder.join(".."))).or_else(|| {
         let mut cached = npx_installations(process).into_iter().filter_map(installed);
-        cached.next().filter(|_| cached.next().is_none())
+        match (cached.next(), cached.next()) {
+            (Some(only), None) => Some(only),
+            _ => None,
+        }
     })?;
     let manifest = package.base.join("package.json");
     Some(ServerCode::Package(package, manifest))

@@ -45,7 +45,9 @@ pub(crate) fn unpack(input: impl Read) -> Result<(TempDir, PathBuf), UnpackError
             return Err(UnpackError::Entry);
         }
         let path = entry.path()?;
-        if let Some(parent) = path.parent().filter(|_| path.ends_with(STATE)) {
+        if let Some(parent) = path.parent()
+            && path.ends_with(STATE)
+        {
             let parent = parent.strip_prefix("/").unwrap_or(parent);
             roots.push(fs::canonicalize(folder.path().join(parent))?);
         }

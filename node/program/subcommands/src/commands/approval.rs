@@ -275,8 +275,10 @@ fn show(full: &AskedCallInFull, output: Output) -> Result<(), Failure> {
         )
     }));
     out::object(output, full, &rows)?;
-    for line in full.text.iter().filter(|_| output == Output::Table).flat_map(|text| text.lines()) {
-        out::line(&spelled_out(line))?;
+    if output == Output::Table {
+        for line in full.text.iter().flat_map(|text| text.lines()) {
+            out::line(&spelled_out(line))?;
+        }
     }
     for (name, text) in [("arguments", &full.arguments), ("other parameters", &full.other_params)] {
         if let (Some(text), Output::Table) = (text, output) {

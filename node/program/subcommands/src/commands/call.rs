@@ -76,7 +76,9 @@ impl ToolCallArgs {
             let run = dir.run()?.filter(|run| run.is_alive());
             let not_running = || ClientError::NotRunning { dir: dir.root().display().to_string() };
             let run = run.ok_or_else(not_running)?;
-            if let Some(dev) = LastStart::read(dir.root()).filter(|_| token.is_none()) {
+            if let Some(dev) = LastStart::read(dir.root())
+                && token.is_none()
+            {
                 token = tollbook_connect::token_file::parse(&dev.token)
                     .ok()
                     .map(|token| GatewayAccess::from_token(&token));

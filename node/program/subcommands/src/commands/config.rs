@@ -73,7 +73,7 @@ fn read(node: &NodeArgs, file: Option<PathBuf>) -> Result<(ConfigLayers, bool), 
         return Ok((dir.ok_or(ClientError::NoNode)?.config_layers()?, true));
     };
     // A file is checked on its own unless a directory is named: this may be a build machine.
-    let dir = dir.filter(|_| node.names_dir());
+    let dir = if node.names_dir() { dir } else { None };
     let exists = dir.as_ref().map_or(Ok(false), Dir::is_initialized)?;
     let dir = dir.unwrap_or_else(|| Dir::at("")).with_config_file(Some(&file));
     let layers = if exists { dir.config_layers() } else { dir.config_before_init() };

@@ -61,10 +61,10 @@ fn excerpt(text: &str, line: u32, column: u32, end: (u32, u32)) -> Option<Excerp
     let chars: Vec<char> = line_chars.map(visible).collect();
     // A position just past the end is valid: it marks missing text.
     let rest = chars.len().checked_sub(at - start)?;
-    let marks = match index(end.1).filter(|_| end.0 == line) {
-        Some(end) => end.saturating_sub(at),
-        None if end.0 > line => rest,
-        None => 1,
+    let marks = match index(end.1) {
+        Some(index) if end.0 == line => index.saturating_sub(at),
+        _ if end.0 > line => rest,
+        _ => 1,
     };
     let mut shown: String = chars.into_iter().collect();
     let mut before = at - start;

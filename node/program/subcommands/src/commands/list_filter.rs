@@ -51,7 +51,9 @@ impl UserFilter {
 
     /// A misspelt name must not look like a user who has nothing.
     pub(super) fn note_if_empty<T>(&self, items: &[T]) {
-        if let Some(user) = self.user.as_ref().filter(|_| items.is_empty()) {
+        if let Some(user) = self.user.as_ref()
+            && items.is_empty()
+        {
             note(&format!("nothing matches the user `{user}`; `tollbook user list` has all names"));
         }
     }

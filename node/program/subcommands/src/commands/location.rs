@@ -72,7 +72,7 @@ impl NodeLocation {
         let path = |name| set(name).map(PathBuf::from);
         let token_in = |dir: Option<&PathBuf>| dir.map(|dir| Dir::at(dir).admin_token_file());
         let addr = || set("TOLLBOOK_ADDR").map(|addr| addr.to_string_lossy().into_owned());
-        let addr = self.addr.clone().or_else(|| addr().filter(|_| self.dir.is_none()));
+        let addr = self.addr.clone().or_else(|| if self.dir.is_none() { addr() } else { None });
         let is_unnamed = addr.is_none() && variable("TOLLBOOK_DIR").is_none();
         let packaged = Some(Path::new(PACKAGED_DIR)).filter(|dir| is_unnamed && dir.exists());
         let dir = self.dir.clone().or_else(|| path("TOLLBOOK_DIR"));
@@ -81,7 +81,7 @@ impl NodeLocation {
         let token_file = token_file.or_else(|| path("TOLLBOOK_TOKEN_FILE"));
         Self {
             token_file: token_file.or_else(|| token_in(dir.as_ref())),
-            dir: dir.filter(|_| addr.is_none()),
+            dir: if addr.is_none() { dir } else { None },
             addr,
             ca_file: self.ca_file.clone().or_else(|| path("TOLLBOOK_CA_FILE")),
             allows_plain_http: self.allows_plain_http,

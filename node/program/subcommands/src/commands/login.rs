@@ -74,7 +74,7 @@ pub(super) fn login(asked: &LoginArgs, output: Output) -> Result<Exit, Failure> 
     let saved = saved_logins()?;
     let client = asked.node.location().anonymous_client(|name| std::env::var_os(name))?;
     let ways: SignInWays = client.get(&["session"])?;
-    let sso = ways.sso.filter(|_| ways.has_provider);
+    let sso = if ways.has_provider { ways.sso } else { None };
     let sso = sso.ok_or(LoginError::NoSso)?;
     let verifier = random_text();
     let code = if asked.headless {

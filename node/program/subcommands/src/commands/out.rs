@@ -127,7 +127,7 @@ pub(super) fn or_dash(value: Option<&str>) -> String {
 /// A server's endpoint for display: the URL with its name, if the node has one.
 pub(super) fn server_endpoint(server: &api::Server) -> String {
     let named = server.named_endpoint.as_ref();
-    let named = named.filter(|_| is_routable(&server.name));
+    let named = if is_routable(&server.name) { named } else { None };
     named.unwrap_or(&server.endpoint).clone()
 }
 

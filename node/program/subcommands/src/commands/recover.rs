@@ -91,7 +91,9 @@ pub(super) fn run(recover: &Recover) -> Result<Exit, Failure> {
     });
     if let Some(lost) = &lost {
         lost.print();
-        if let Some(loss) = lost.secrets().filter(|_| !recover.accept_loss) {
+        if let Some(loss) = lost.secrets()
+            && !recover.accept_loss
+        {
             let message = format!(
                 "the recovery would lose {loss}; restore from the archive with `tollbook archive \
                  restore`, or accept the loss with `--accept-loss`"

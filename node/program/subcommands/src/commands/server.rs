@@ -398,7 +398,8 @@ pub(super) fn header(text: &str) -> Result<HeaderReference, &'static str> {
 
 pub(super) fn variable(text: &str) -> Result<HeaderReference, &'static str> {
     let has_colon_first = text.matches(['=', ':']).next() == Some(":");
-    header(text).ok().filter(|_| has_colon_first).ok_or(
+    let reference = if has_colon_first { header(text).ok() } else { None };
+    reference.ok_or(
         "expected `NAME: text:VALUE` for a plain value, or for a secret `NAME: stored:NAME`, \
          `NAME: file:PATH` or `NAME: env:VAR`",
     )

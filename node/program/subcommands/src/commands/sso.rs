@@ -113,7 +113,9 @@ pub(super) fn run(command: SsoCommand, output: Output) -> Result<Exit, Failure> 
             let client = node.client()?;
             let filter = owner.as_deref().map(|owner| ("owner", owner));
             let mut all: Vec<SignIn> = client.list("sign-ins", filter.as_slice())?;
-            if let Some(owner) = owner.filter(|_| all.is_empty()) {
+            if let Some(owner) = owner
+                && all.is_empty()
+            {
                 out::note(&format!("`{owner}` has no active sign-in"));
             }
             // A sign-in at the URL for all servers names none of them.

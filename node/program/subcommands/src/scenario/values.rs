@@ -35,7 +35,7 @@ impl ScenarioGateway {
         let set = set.ok_or("the grant's policy has no set with this name")?.clone();
         let value =
             set.kind.normalize(value).ok_or_else(|| format!("expected {}", set.kind.expected()))?;
-        let own = self.state.holder_of(&grant).filter(|_| !set.is_shared);
+        let own = if set.is_shared { None } else { self.state.holder_of(&grant) };
         let values = self.key(own.unwrap_or(SetHolder::Shared)).seal(
             &set.name,
             set.kind,

@@ -91,7 +91,8 @@ pub(super) fn stem(word: &str) -> String {
         return rest + "y";
     }
     let is_plural = !word.ends_with("ss") && !word.ends_with("us");
-    let word = without(word, "s").filter(|_| is_plural).unwrap_or_else(|| word.to_owned());
+    let singular = if is_plural { without(word, "s") } else { None };
+    let word = singular.unwrap_or_else(|| word.to_owned());
     let mut endings = ["ing", "ed", "e"].into_iter();
     let mut stem = endings.find_map(|ending| without(&word, ending)).unwrap_or(word);
     if matches!(stem.as_bytes(), [_, _, .., one, two] if one == two && one.is_ascii_alphabetic()) {

@@ -247,7 +247,8 @@ impl Children {
         by: Moment,
     ) -> Result<Response<ReplyBody>, NotSent> {
         // In the modern era, a client sends only requests over HTTP.
-        let child = self.table.newest(&tenant.session).filter(|_| !tenant.session.is_modern());
+        let child =
+            if tenant.session.is_modern() { None } else { self.table.newest(&tenant.session) };
         if let Some(child) = &child {
             child.routing.lock().set_request_filter(context.may_ask);
         }

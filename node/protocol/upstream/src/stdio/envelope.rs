@@ -70,7 +70,7 @@ impl EnvelopeScanner {
 
     /// The number of the request that the line responds to, as far as it has been scanned.
     pub(super) fn responds_to(&self) -> Option<u64> {
-        self.id.filter(|_| self.method.is_none() && self.is_message())
+        if self.method.is_none() && self.is_message() { self.id } else { None }
     }
 
     fn structure(&mut self, byte: u8) -> ScanPlace {

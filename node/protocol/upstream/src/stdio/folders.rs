@@ -139,7 +139,9 @@ impl StdioFolders {
     pub fn remove(&self, folders: &BTreeSet<ServerFolder>) -> io::Result<()> {
         // First, because a server's folder contains its users' homes.
         for home in folders {
-            if let Some(name) = home.home_name.as_ref().filter(|_| has_files(&home.path)) {
+            if let Some(name) = home.home_name.as_ref()
+                && has_files(&home.path)
+            {
                 // A user who was allowed again can have a second home.
                 let is_free = |name: &String| !self.0.join(KEPT).join(name).exists();
                 let numbered = (2..=u32::MAX).map(|number| format!("{name}_{number}"));

@@ -503,7 +503,9 @@ impl Lifecycle {
         // A client of the modern era has no session that a process without state could leave.
         let name = &child.tenant.session;
         let noticed = if name.is_modern() { ChildUse::Stateful } else { ChildUse::Connected };
-        if let Some(session) = self.sessions.get_mut(name).filter(|_| child.usage >= noticed) {
+        if let Some(session) = self.sessions.get_mut(name)
+            && child.usage >= noticed
+        {
             session.lose_process(RestartNote { reason, is_state_lost: child.has_state() }, now);
             if child.was_called {
                 session.loss = Some(StateLoss::Untold);

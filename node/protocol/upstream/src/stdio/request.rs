@@ -185,7 +185,7 @@ fn events(first: Option<Bytes>, rest: Rest, clock: Clock) -> Response<ReplyBody>
 /// A complete, non-streamed response.
 pub(super) fn plain(status: StatusCode, body: Bytes, clock: Clock) -> Response<ReplyBody> {
     let has_body = !body.is_empty();
-    let messages = StdioReply { first: Some(body).filter(|_| has_body), rest: Rest::Nothing };
+    let messages = StdioReply { first: has_body.then_some(body), rest: Rest::Nothing };
     let mut response = Response::new(ReplyBody::of_stdio(messages, clock));
     *response.status_mut() = status;
     if has_body {

@@ -499,7 +499,8 @@ impl Routing {
         let room = Arc::clone(&self.room).try_acquire_many_owned(kib).ok();
         let leaves_reserve = self.room.available_permits() >= higher_ranks * RESERVED_KIB
             && whose.is_none_or(|events| events.capacity() > higher_ranks * RESERVED_MESSAGES);
-        let Some(room) = room.filter(|_| leaves_reserve) else {
+        let room = if leaves_reserve { room } else { None };
+        let Some(room) = room else {
             tracing::debug!(
                 "a client reads more slowly than its server writes; dropping a message"
             );

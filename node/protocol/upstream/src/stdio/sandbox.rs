@@ -246,7 +246,7 @@ fn server_command(spec: &SandboxSpec) -> Result<SandboxedCommand, SandboxError> 
     }
     environment.extend(own);
     let Some(folder) = &spec.package else {
-        let directory = spec.directory.as_ref().filter(|_| executable.contains('/'));
+        let directory = if executable.contains('/') { spec.directory.as_ref() } else { None };
         return Ok(SandboxedCommand {
             executable: directory.map_or_else(|| executable.into(), |it| it.join(executable)),
             arguments: arguments.to_vec(),

@@ -122,7 +122,8 @@ pub fn import(text: &str, options: ImportOptions<'_>) -> Result<CedarImport, Ced
     let others = translation.allowed(scope)?;
     let mut tools = Map::new();
     for (id, at) in &named.actions {
-        let doubt = scope.doubt_about(id, dialect.is_plain).filter(|_| !named.targets.contains(id));
+        let doubt =
+            if named.targets.contains(id) { None } else { scope.doubt_about(id, dialect.is_plain) };
         translation.notes.extend(doubt.map(|it| (*at, it.to_owned())));
         let Some(tool) = scope.tool_of(id) else {
             continue;
@@ -201,9 +202,9 @@ impl<'p> NamedEntities<'p> {
     ) -> Result<RequestScope<'p>, CedarError> {
         let principal = self.principals.first().copied();
         // Plain tool names hold for any server.
-        let target = options.target.filter(|_| !is_plain || !self.targets.is_empty());
+        let target = if !is_plain || !self.targets.is_empty() { options.target } else { None };
         Ok(RequestScope {
-            principal: principal.filter(|_| self.principals.len() == 1),
+            principal: if self.principals.len() == 1 { principal } else { None },
             gateway: chosen("gateway", options.gateway, &self.gateways)?,
             target: chosen("target", target, &self.targets)?,
             action: None,
@@ -247,7 +248,7 @@ impl<'a> RequestScope<'a> {
         match &expr.form {
             ExprForm::Is(of, kind) if of.is_variable("principal") => {
                 let is_caller = [OAUTH_USER, "AgentCore::IamEntity"].contains(&&**kind);
-                self.principal.filter(|_| is_caller).map(|own| own == kind)
+                if is_caller { self.principal.map(|own| own == kind) } else { None }
             }
             ExprForm::Is(of, kind) if of.is_variable("resource") => {
                 (kind == GATEWAY).then_some(true)
@@ -265,8 +266,11 @@ impl<'a> RequestScope<'a> {
         match &entities.form {
             ExprForm::Set(all) if is_group => {
                 let each = all.iter().map(|one| {
-                    self.is_among(variable, one, true)
-                        .filter(|_| !matches!(one.form, ExprForm::Set(_)))
+                    if matches!(one.form, ExprForm::Set(_)) {
+                        None
+                    } else {
+                        self.is_among(variable, one, true)
+                    }
                 });
                 let each = Vec::from_iter(each);
                 let are_actions = all

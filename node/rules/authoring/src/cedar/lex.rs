@@ -112,7 +112,10 @@ fn numbered(kind: char, chars: &mut std::str::Chars<'_>) -> Option<char> {
         _ => chars.as_str().strip_prefix('{')?.split_once('}')?,
     };
     let is_hex = digits.len() <= 6 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let number = u32::from_str_radix(digits, 16).ok().filter(|_| is_hex)?;
+    let number = u32::from_str_radix(digits, 16).ok()?;
+    if !is_hex {
+        return None;
+    }
     *chars = rest.chars();
     char::from_u32(number).filter(|c| kind == 'u' || c.is_ascii())
 }

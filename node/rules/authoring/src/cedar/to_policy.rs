@@ -168,7 +168,7 @@ fn one_of(all: &[CedarExpr]) -> Option<SureResults> {
         ExprForm::Apply(sign, both) if sign == "==" => {
             let left = both.first()?;
             let value = scalar(both.last()?)?;
-            let claim = read_claim(left).filter(|_| value.is_string());
+            let claim = if value.is_string() { read_claim(left) } else { None };
             Some((claim.or_else(|| argument_of(left))?, value))
         }
         _ => None,
@@ -305,9 +305,14 @@ fn decimal_comparison(path: &str, op: &'static str, constant: &CedarExpr) -> Opt
     };
     let is_plain =
         text.contains('.') && text.bytes().all(|it| it.is_ascii_digit() || b"-.".contains(&it));
-    let bound = ten_thousandths(text).filter(|_| function == "decimal()" && is_plain)?;
+    let bound = ten_thousandths(text)?;
+    if function != "decimal()" || !is_plain {
+        return None;
+    }
     // More digits would be lost in the conversion to a floating-point number.
-    (bound.unsigned_abs() < 10_u64.pow(15) - 1).then_some(())?;
+    if bound.unsigned_abs() >= 10_u64.pow(15) - 1 {
+        return None;
+    }
     let (op, bound) = match op {
         "lt" if bound <= 0 => ("lte", bound - 1),
         "gt" if bound >= 0 => ("gte", bound + 1),

@@ -143,7 +143,8 @@ pub(super) fn effects(
         add(Execute, action.find_pair(known::EXECUTE_PAIRS));
         for (class, words, harmless) in DANGEROUS_UNLESS {
             let word = action.find_verb(words);
-            add(class, owned(word.filter(|_| action.find(harmless).is_none())));
+            let word = if action.find(harmless).is_none() { word } else { None };
+            add(class, owned(word));
         }
     }
     let verbs = if is_prose { known::EXECUTES } else { known::RUN };

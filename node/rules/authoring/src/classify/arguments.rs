@@ -35,7 +35,8 @@ impl<'s> ToolArguments<'s> {
         while let Some((schema, depth)) = waiting.pop() {
             waiting.extend(schema.as_array().into_iter().flatten().map(|one| (one, depth)));
             for (keyword, inner) in schema.as_object().into_iter().flatten() {
-                let Some(properties) = inner.as_object().filter(|_| keyword == "properties") else {
+                let properties = if keyword == "properties" { inner.as_object() } else { None };
+                let Some(properties) = properties else {
                     waiting.push((inner, depth + usize::from(keyword.ends_with("defs"))));
                     continue;
                 };
@@ -105,9 +106,9 @@ impl<'s> ToolArguments<'s> {
         let found = all.find(|it| it.depth == 0).map(|it| it.name.clone());
         let saves = name.iter().any(|it| matches!(it, "download" | "extract" | "screenshot"));
         let path = self.named("path filepath filename").next();
-        let path = path.filter(|_| name.iter().any(|word| word == "screenshot"));
+        let path = if name.iter().any(|word| word == "screenshot") { path } else { None };
         found
-            .or_else(|| self.ending(known::PLACE_ARGUMENTS).filter(|_| saves))
+            .or_else(|| if saves { self.ending(known::PLACE_ARGUMENTS) } else { None })
             .or_else(|| Some(path?.name.clone()))
     }
 
@@ -207,11 +208,11 @@ impl<'s> ToolArguments<'s> {
             found.add(Send, &format!("it takes `{url}`, which can carry data to any host"));
         }
         let host = self.named("host hostname domain target").find(|it| it.depth == 0);
-        if let Some(host) = host.filter(|_| {
-            name.find(known::PROBES).is_some()
+        if let Some(host) = host
+            && (name.find(known::PROBES).is_some()
                 || name.find_pair(known::PROBES).is_some()
-                || name.iter().any(|word| matches!(word, "http" | "https"))
-        }) {
+                || name.iter().any(|word| matches!(word, "http" | "https")))
+        {
             found.add(Send, &format!("it contacts the `{}` that the caller names", host.name));
         }
         let secret = |name: &SplitWords| name.find_secret().is_some();
@@ -248,13 +249,15 @@ impl<'s> ToolArguments<'s> {
         }
         let changes = name.iter().any(|word| matches!(word, "update" | "set" | "download"));
         let whole = self.named("content contents localpath").find(|it| it.depth == 0);
-        if let Some(argument) = whole.filter(|_| changes && name.find(known::OVERWRITTEN).is_some())
+        if let Some(argument) = whole
+            && changes
+            && name.find(known::OVERWRITTEN).is_some()
         {
             found.add(Destroy, &format!("it replaces a file with its `{}`", argument.name));
         }
         let batch = self.named("actions calls operations requests").find(|it| it.depth == 0);
-        if let Some(argument) =
-            batch.filter(|_| name.iter().any(|word| matches!(word, "batch" | "bulk")))
+        if let Some(argument) = batch
+            && name.iter().any(|word| matches!(word, "batch" | "bulk"))
         {
             found.add(Execute, &takes(argument));
         }

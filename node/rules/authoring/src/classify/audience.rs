@@ -120,7 +120,7 @@ pub(super) fn gives_access(action: &SplitWords) -> Option<(&str, &str)> {
 /// The words with which an action writes into a document that may be shared.
 pub(super) fn extends_document(action: &SplitWords) -> Option<(&str, &str)> {
     let adds = action.iter().find(|word| *word == "add");
-    let adds = adds.filter(|_| action.iter().any(|word| word == "to"));
+    let adds = if action.iter().any(|word| word == "to") { adds } else { None };
     action.find_verb(EXTENDS).or(adds).zip(action.find(DOCUMENTS))
 }
 
@@ -175,11 +175,13 @@ pub(super) fn effects(
     }
     // The strings of a deletion only say what is deleted.
     let writes_string = has_string && !found.is(Destroy);
-    let project = project.filter(|_| has_text || writes_string);
-    if let Some(place) = place.filter(|_| has_text).or(project) {
+    let project = if has_text || writes_string { project } else { None };
+    if let Some(place) = if has_text { place.or(project) } else { project } {
         found.add(Send, &format!("it writes to a {place}"));
     }
-    if let Some(word) = words::find(texts, NOTIFIES).filter(|_| has_text) {
+    if let Some(word) = words::find(texts, NOTIFIES)
+        && has_text
+    {
         found.add(Send, &format!("its description says `{word}`"));
     }
 }

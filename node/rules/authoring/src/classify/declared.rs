@@ -54,7 +54,9 @@ pub(super) fn properties(schema: &Value) -> impl Iterator<Item = (DeclaredArgume
     let all = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
     all.take(DECLARED_MAX).filter_map(move |(name, schema)| {
         let words = SplitWords::of(name);
-        (name.chars().all(is_plain) && !words.0.is_empty()).then_some(())?;
+        if !name.chars().all(is_plain) || words.0.is_empty() {
+            return None;
+        }
         let argument = DeclaredArgument {
             name: name.clone(),
             words,

@@ -34,7 +34,10 @@ fn is_among(word: &str, verbs: &str) -> bool {
 /// A sentence from its verb on. A single word is a heading or the name of a field.
 fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)> {
     let mut words = sentence.iter().skip_while(|word| is_lead_in(word));
-    let verb = words.next().filter(|_| sentence.0.len() > 1)?;
+    let verb = words.next()?;
+    if sentence.0.len() <= 1 {
+        return None;
+    }
     Some((verb, words))
 }
 
@@ -42,7 +45,7 @@ fn predicate(sentence: &SplitWords) -> Option<(&str, impl Iterator<Item = &str>)
 pub(super) fn actions(sentences: &[SplitWords]) -> impl Iterator<Item = SplitWords> {
     sentences.iter().flat_map(|sentence| {
         let lead_ins = sentence.iter().take_while(|word| is_lead_in(word)).count();
-        let words = sentence.0.get(lead_ins..).filter(|_| sentence.0.len() > 1);
+        let words = if sentence.0.len() > 1 { sentence.0.get(lead_ins..) } else { None };
         action::at_start(words.unwrap_or_default())
     })
 }
@@ -55,9 +58,12 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
         .next()
         .filter(|word| !known::READ_VERBS.has(word) && !known::READ_NOUNS.has_noun(word));
     // In `user_get`, the first word is a noun.
-    let first = first.filter(|_| {
-        !name.iter().next_back().is_some_and(|it| known::READ_VERBS.has(it) && it != "list")
-    });
+    let first =
+        if name.iter().next_back().is_some_and(|it| known::READ_VERBS.has(it) && it != "list") {
+            None
+        } else {
+            first
+        };
     let is_doubtful = name.find_verb(known::PLAIN_READ_VERBS).is_none();
     let in_name = BTreeSet::from_iter(name.iter());
     for (verb, rest) in sentences.iter().filter_map(predicate) {
@@ -93,7 +99,9 @@ pub(super) fn verbs(name: &SplitWords, sentences: &[SplitWords], found: &mut Cla
             || (has_object && known::CHANGES_WITH_OBJECT.has_noun(verb))
         {
             found.add(Write, &says(verb));
-        } else if let Some(code) = code.filter(|_| is_among(verb, "execute run evaluate")) {
+        } else if let Some(code) = code
+            && is_among(verb, "execute run evaluate")
+        {
             found.add(Execute, &says(&format!("{verb} … {code}")));
         }
     }
@@ -132,7 +140,9 @@ pub(super) fn effects(name: &SplitWords, sentences: &[SplitWords], found: &mut C
         }
         let types = predicate(sentence).is_some_and(|(verb, _)| is_among(verb, "send type"));
         let types = types && sentence.iter().any(|word| is_among(word, "character input key text"));
-        if let Some(place) = sentence.find(known::TERMINALS).filter(|_| types) {
+        if let Some(place) = sentence.find(known::TERMINALS)
+            && types
+        {
             found.add(Execute, &format!("it types into a {place}"));
         }
         // What follows a negation is not something that the tool does.

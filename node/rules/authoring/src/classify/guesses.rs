@@ -117,7 +117,7 @@ pub(super) fn roles(tool: &DescribedTool, server: &str, all: &[DeclaredArgument]
     let words = ToolWording::of(tool);
     let (money, currency) = money(&words, all).unzip();
     let uploaded = uploaded(tool, all);
-    let written = written(&words, all).filter(|_| uploaded.is_empty());
+    let written = if uploaded.is_empty() { written(&words, all) } else { None };
     let mut roles = ToolRoles::from([
         (ArgumentRole::Money, names(money)),
         (ArgumentRole::Currency, names(currency.flatten())),
@@ -168,7 +168,7 @@ pub(super) fn uploaded(tool: &DescribedTool, all: &[DeclaredArgument]) -> Vec<St
     let uploads = tool.have(UPLOADS)
         || tool.name.iter().any(|word| word == "attach")
         || paths.iter().any(|it| words::find(&it.description, UPLOADS).is_some());
-    names(paths.into_iter().filter(|_| uploads))
+    if uploads { names(paths) } else { Vec::new() }
 }
 
 /// The paths of a tool that changes those files and nothing else.
@@ -228,7 +228,9 @@ pub(crate) fn dialects(tool: &DescribedTool, server: &str) -> Vec<ArgumentRole> 
 
 /// What names the document or record that a tool edits. The first is required.
 fn edited(name: &SplitWords, all: &[DeclaredArgument]) -> Option<Vec<String>> {
-    name.find_verb(EDITS).filter(|_| name.find_verb(known::DESTROY).is_none())?;
+    if name.find_verb(EDITS).is_none() || name.find_verb(known::DESTROY).is_some() {
+        return None;
+    }
     let chooses_operation = |it: &DeclaredArgument| {
         matches!(it.last_word(), "action" | "method" | "op" | "operation" | "ids" | "paths")
             || known::DESTROY.has(it.last_word())

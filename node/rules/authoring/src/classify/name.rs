@@ -42,7 +42,7 @@ pub(super) fn verbs(name: &SplitWords, found: &mut ClassifiedTool) {
     let noun = noun.or_else(|| first.filter(|word| known::READ_ADJECTIVES.has(word)));
     let pair = name.find_pair(known::READ_PAIRS);
     let noun = noun.or(pair.as_deref());
-    match (writes, reads.or(noun).filter(|_| is_plain)) {
+    match (writes, if is_plain { reads.or(noun) } else { None }) {
         (Some(verb), _) => found.add(Write, &has(verb)),
         (None, Some(word)) => found.add(Read, &has(word)),
         (None, None) => found.add(Write, "its name does not say that it only reads"),

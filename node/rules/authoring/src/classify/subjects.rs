@@ -115,7 +115,10 @@ impl ToolSubjects {
     pub(crate) fn run(&self) -> Option<RunArgument> {
         let is_parsed = |role: &ArgumentRole| role.is_run() && *role != ArgumentRole::Sql;
         let (language, names) = self.roles.iter().find(|(role, _)| is_parsed(role))?;
-        let name = names.first().filter(|_| self.is_whole)?;
+        let name = names.first()?;
+        if !self.is_whole {
+            return None;
+        }
         let matters = |it: &&DeclaredArgument| {
             let is_harmless = it.is_number() || REMARKS.has_noun(it.last_word());
             it.name != *name && !it.is_field() && !is_harmless

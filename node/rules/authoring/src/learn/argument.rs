@@ -139,7 +139,7 @@ impl SeenArgument {
     }
 
     fn add_number(&mut self, value: Value<'_>) {
-        let number = value.raw().parse::<f64>().ok().filter(|_| value.is_exact_number());
+        let number = if value.is_exact_number() { value.raw().parse::<f64>().ok() } else { None };
         let Some(number) = number else {
             return self.give_up_set(UntrackedReason::Ambiguous);
         };

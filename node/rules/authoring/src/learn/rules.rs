@@ -152,7 +152,10 @@ impl RuleWriter {
             );
         }
         for LearnedCheck { holds, fails } in checks {
-            if let Some((op, value)) = holds.filter(|_| is_mandatory && !self.options.asks) {
+            if let Some((op, value)) = holds
+                && is_mandatory
+                && !self.options.asks
+            {
                 required.push(condition(path, op, value));
                 continue;
             }
@@ -196,7 +199,8 @@ impl RuleWriter {
         if !may_run && seen.no_set.is_none() && seen.count >= distinct.saturating_mul(REPEATS_MIN) {
             return choices(seen).ok_or_else(|| "a policy cannot hold its values".to_owned());
         }
-        match (seen.range.filter(|_| seen.numbers == seen.count && !is_recipient), seen.no_set) {
+        let range = if seen.numbers == seen.count && !is_recipient { seen.range } else { None };
+        match (range, seen.no_set) {
             (Some(range), _) => Ok(self.range(range)),
             (None, Some(UntrackedReason::Ambiguous)) => {
                 Err("its numbers are too large to compare".to_owned())
@@ -256,7 +260,9 @@ fn choices(seen: &SeenArgument) -> Option<(Vec<LearnedCheck>, String)> {
         let value: Value = serde_json::from_str(raw).ok()?;
         let digits = raw.bytes().filter(u8::is_ascii_digit).count();
         let is_tiny = value.is_f64() && raw.contains(['e', 'E']);
-        (!value.is_f64() || (digits <= 15 && !is_tiny)).then_some(())?;
+        if value.is_f64() && (digits > 15 || is_tiny) {
+            return None;
+        }
         if !values.contains(&value) {
             values.push(value);
         }

@@ -149,7 +149,7 @@ impl CommandRow {
 
     /// The entries of a blocklist. Adds the patterns that only they need.
     fn risks(&self, list: CommandList, patterns: &mut Map<String, Value>) -> Vec<String> {
-        let proposes = self.proposes.iter().filter(|_| list == CommandList::Risks);
+        let proposes = if list == CommandList::Risks { &self.proposes[..] } else { &[] };
         let effects = [&self.changes_local, &self.changes_remote, &self.reveals, &self.hides_code];
         let mut all = Vec::from_iter(effects.into_iter().flatten().chain(proposes).cloned());
         if let Some(remote) = &self.remote {
@@ -162,7 +162,7 @@ impl CommandRow {
             }
             let dry_run = dry_run.as_ref().map(|flags| format!("!{flags}")).unwrap_or_default();
             let mut entry = joined(&["!--help", &dry_run, &format!("!<subcommands:{reading}>")]);
-            let proposes = proposes.iter().filter(|_| list != CommandList::Risks);
+            let proposes = if list == CommandList::Risks { &[] } else { &proposes[..] };
             let mut passing = also_reads.iter().chain(proposes).peekable();
             if passing.peek().is_some() {
                 let name = format!("{executable}-passes");

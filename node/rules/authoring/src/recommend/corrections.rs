@@ -16,8 +16,11 @@ pub(super) fn known(
     reviewed.unwrap_or_else(|| {
         let classes = classify(tool);
         KnownTool {
-            destinations: Destinations::of(tool, &classes, None)
-                .filter(|_| classes.is(Send) || classes.is(Money)),
+            destinations: if classes.is(Send) || classes.is(Money) {
+                Destinations::of(tool, &classes, None)
+            } else {
+                None
+            },
             tool: classes,
             rules: &[],
             is_restricted: false,

@@ -45,7 +45,7 @@ impl ApprovalException {
             let unless = "it is within the budget";
             Some(Self { unless, rules, budget: Some(budget), only: None })
         } else {
-            Self::of_change(subjects, facts, sets).filter(|_| tool.is(Destroy))
+            if tool.is(Destroy) { Self::of_change(subjects, facts, sets) } else { None }
         }
     }
 
@@ -61,7 +61,10 @@ impl ApprovalException {
         let is_edit =
             !edited.is_empty() && (!has_folder || written.iter().all(|it| edited.contains(it)));
         let tested = if is_edit { edited } else { written };
-        let first = tested.first().filter(|_| is_edit || has_folder)?;
+        let first = tested.first()?;
+        if !is_edit && !has_folder {
+            return None;
+        }
         let mut extended = sets.clone();
         let mut rules = Vec::new();
         for name in tested {

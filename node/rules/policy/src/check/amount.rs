@@ -34,7 +34,9 @@ impl<'d> Checker<'d> {
         if let Some(spelling) = spelling {
             reading.is_string = self.word(spelling, "`as`", code::WORD, &[("decimal", true)])?;
         }
-        if let Some(place) = sum.filter(|_| self.flag(sum, "`sum`") == Some(true)) {
+        if let Some(place) = sum
+            && self.flag(sum, "`sum`") == Some(true)
+        {
             let array = path.steps.iter().position(|step| *step == PathStep::Every);
             let fault = "`sum` needs a path with `[*]`, such as `args.payments[*].amount`";
             let array = self.or_error(array, code::AMOUNT, place, fault)?;
@@ -55,7 +57,8 @@ impl<'d> Checker<'d> {
     ) -> Option<Condition> {
         let orders = OPERATORS.iter().find(|(known, _)| *known == operator).map(|it| it.1);
         let bound = condition.get("value").and_then(number);
-        let parts = path.zip(bound.zip(orders)).filter(|_| condition.get("value_from").is_none());
+        let parts =
+            if condition.get("value_from").is_none() { path.zip(bound.zip(orders)) } else { None };
         let fault = "`as` and `sum` compare an argument with a number in `value`, by `eq`, `neq`, \
                      `lt`, `lte`, `gt` or `gte`";
         let (path, (bound, orders)) = self.or_error(parts, code::AMOUNT, condition, fault)?;

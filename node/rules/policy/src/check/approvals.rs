@@ -57,7 +57,7 @@ impl<'d> Checker<'d> {
         let fault = format!("`{name}` requires `ask` in the same rule");
         let time = self.or_error(time, code::ASK, place, &fault)?;
         let fault = "`ask` can only be used in a `deny_if` rule";
-        self.or_error(in_deny_if.then_some(()), code::ASK, time, fault)?;
+        self.require(in_deny_if, code::ASK, time, fault)?;
         let fault = "`ask` must be a duration from \"1m\" to \"7d\", such as \"4h\"";
         let seconds = self.or_error(ask_seconds(time), code::ASK, time, fault);
         let approver = match (is_owner, self.flag(reauthenticate, "`reauthenticate`")) {
@@ -66,7 +66,9 @@ impl<'d> Checker<'d> {
             (true, _) => ApproverKind::ReauthenticatedOwner,
             (false, _) => ApproverKind::OtherUser,
         };
-        if let Some(place) = reauthenticate.filter(|_| !is_owner) {
+        if let Some(place) = reauthenticate
+            && !is_owner
+        {
             let message = "`reauthenticate` requires `\"approvers\": \"owner\"`".into();
             self.findings.error(code::ASK, place, message);
         }
@@ -74,7 +76,7 @@ impl<'d> Checker<'d> {
             let fault = "`wait` must be a duration from \"1s\" to \"15m\", such as \"50s\"";
             self.or_error(duration_seconds(wait, 1..=WAIT_SECONDS), code::ASK, wait, fault)
         });
-        let count = approvers.filter(|_| approver == ApproverKind::OtherUser);
+        let count = if approver == ApproverKind::OtherUser { approvers } else { None };
         let approver_count = count.map_or(Some(1), |count| self.approver_count(count));
         let needed = approver_count.unwrap_or(1);
         let approved_by =
@@ -114,15 +116,15 @@ impl<'d> Checker<'d> {
         let fault = format!("`approved_by` must name 1 to {APPROVER_NAMES} `users` and `groups`");
         let count = list.users.len() + list.groups.len();
         let fits = (1..=APPROVER_NAMES).contains(&count);
-        self.or_error(fits.then_some(()), code::ASK, value, &fault)?;
+        self.require(fits, code::ASK, value, &fault)?;
         let users = BTreeSet::from_iter(list.users.iter().map(|user| user.to_lowercase()));
         let is_enough = !list.groups.is_empty() || users.len() >= usize::from(needed);
         let fault = format!("the rule needs {needed} approvers, but `approved_by` names fewer");
-        self.or_error(is_enough.then_some(()), code::ASK, value, &fault)?;
+        self.require(is_enough, code::ASK, value, &fault)?;
         let known = self.approver_lists.iter().position(|known| *known == list);
         let index = known.unwrap_or(self.approver_lists.len());
         let fault = format!("a policy can have {APPROVER_LISTS} different values of `approved_by`");
-        self.or_error((index < APPROVER_LISTS).then_some(()), code::ASK, value, &fault)?;
+        self.require(index < APPROVER_LISTS, code::ASK, value, &fault)?;
         self.approver_lists.extend(known.is_none().then_some(list));
         u16::try_from(index).ok()
     }

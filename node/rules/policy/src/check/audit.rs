@@ -128,11 +128,13 @@ impl<'d> Checker<'d> {
             capture: capture.and_then(|it| self.word(it, "`capture`", code::CAPTURE, &captures)),
             required: required.and_then(Value::as_bool),
         };
-        if let Some(required) = required.filter(|_| fields.required.is_none()) {
+        if let Some(required) = required
+            && fields.required.is_none()
+        {
             self.wrong_type(required, "`required`", "`true` or `false`");
         }
-        let capture = capture.filter(|_| fields.capture > Some(Capture::None));
-        let required = required.filter(|_| fields.required == Some(true));
+        let capture = if fields.capture > Some(Capture::None) { capture } else { None };
+        let required = if fields.required == Some(true) { required } else { None };
         if let Some(place) = capture.or(required)
             && fields.rule_under(section).capture == Some(Capture::None)
         {

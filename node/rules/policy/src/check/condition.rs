@@ -43,7 +43,7 @@ impl<'d> Checker<'d> {
             return self.seen(value, path);
         }
         let input = path.filter(|path| self.is_input_path(*path));
-        let path = path.filter(|_| input.is_none()).and_then(|path| self.path(path));
+        let path = if input.is_none() { path.and_then(|path| self.path(path)) } else { None };
         let operator = operator.and_then(|operator| self.operator(operator))?;
         if is_amount {
             return self.amount_condition(value, path, operator, amount);
@@ -66,7 +66,7 @@ impl<'d> Checker<'d> {
             self.needs_known_values();
             // They are true for disguised or unlisted input, which must not satisfy a requirement.
             let fault = format!("`{}` can only be used in a `deny_if` rule", operator.name());
-            self.or_error(in_deny_if.then_some(()), code::OPERATOR, value, &fault)?;
+            self.require(in_deny_if, code::OPERATOR, value, &fault)?;
         }
         let test = self.predicate(value, operand, operator, path.as_ref());
         Some(Condition { path: path?, operator, test: test? })
@@ -132,9 +132,11 @@ impl<'d> Checker<'d> {
                 let path = shortened(&text);
                 let at = part.start;
                 let message = format!("`{path}` is not a valid path: {fault} (byte {at})");
-                let help = match meant(&text).filter(|_| fault == PathFault::Root) {
-                    Some(meant) => format!("did you mean `{}`?", shortened(&meant)),
-                    None => "paths look like `args.a.b`, `args[\"a.b\"]`, `args.items[0]`, \
+                let help = match meant(&text) {
+                    Some(meant) if fault == PathFault::Root => {
+                        format!("did you mean `{}`?", shortened(&meant))
+                    }
+                    _ => "paths look like `args.a.b`, `args[\"a.b\"]`, `args.items[0]`, \
                              `args.items[*].url`"
                         .into(),
                 };

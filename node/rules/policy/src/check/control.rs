@@ -29,8 +29,11 @@ pub fn is_label(text: &str) -> bool {
 
 /// Parses an `ask` duration into seconds. `None` unless it is between a minute and a week.
 pub(crate) fn ask_seconds(time: Value<'_>) -> Option<u32> {
-    duration_seconds(time, 60..=7 * 86_400)
-        .filter(|_| time.as_str().is_some_and(|it| !it.ends_with('s')))
+    if time.as_str().is_some_and(|it| !it.ends_with('s')) {
+        duration_seconds(time, 60..=7 * 86_400)
+    } else {
+        None
+    }
 }
 
 /// Parses a duration such as `90s` or `4h`. `None` if it is outside `range`.
@@ -39,7 +42,10 @@ pub(super) fn duration_seconds(time: Value<'_>, range: RangeInclusive<u32>) -> O
     let units = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
     let (count, unit) =
         units.iter().find_map(|(sign, unit)| Some((text.strip_suffix(*sign)?, unit)))?;
-    let count: u32 = count.parse().ok().filter(|_| !count.starts_with(['+', '0']))?;
+    if count.starts_with(['+', '0']) {
+        return None;
+    }
+    let count: u32 = count.parse().ok()?;
     count.checked_mul(*unit).filter(|seconds| range.contains(seconds))
 }
 
@@ -61,6 +67,21 @@ impl<'d> Checker<'d> {
             self.findings.error(code, at, fault.into());
         }
         read
+    }
+
+    /// Reports `fault` unless the value at `at` meets a requirement.
+    pub(super) fn require(
+        &mut self,
+        is_met: bool,
+        code: &'static str,
+        at: Value<'d>,
+        fault: &str,
+    ) -> Option<()> {
+        if is_met {
+            return Some(());
+        }
+        self.findings.error(code, at, fault.into());
+        None
     }
 
     pub(super) fn schema(&mut self, value: Value<'d>) -> Option<SchemaMode> {
@@ -279,7 +300,8 @@ impl<'d> Checker<'d> {
     pub(super) fn check_response_rule_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
-            let both = star.filter(|_| *tool.name != *"*").into_iter().chain([tool]);
+            let star = if *tool.name == *"*" { None } else { star };
+            let both = star.into_iter().chain([tool]);
             let rules: usize = both.clone().map(|tool| tool.results.len()).sum();
             let labels: BTreeSet<_> =
                 both.flat_map(|tool| tool.labels.iter().take(LABELS + 1)).collect();

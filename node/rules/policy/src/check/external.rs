@@ -38,7 +38,8 @@ impl<'d> Checker<'d> {
     pub(super) fn check_decision_counts(&mut self, entries: Value<'d>, tools: &[ToolRules]) {
         let star = tools.iter().find(|tool| *tool.name == *"*");
         for ((name, _), tool) in entries.entries().zip(tools) {
-            let both = star.filter(|_| *tool.name != *"*").into_iter().chain([tool]);
+            let star = if *tool.name == *"*" { None } else { star };
+            let both = star.into_iter().chain([tool]);
             let subjects =
                 both.clone().flat_map(|it| &it.deny_if).filter_map(|it| it.subject.as_deref());
             let of_call = subjects.filter(|it| matches!(it, RuleSubject::Check(_))).count();

@@ -67,7 +67,9 @@ impl<'d> Checker<'d> {
         let text = self.text(value, what)?;
         let length = text.len();
         let most = limits::PATH_BYTES;
-        self.within(length, most, code::PATH_LIMIT, value, "a path").then_some(())?;
+        if !self.within(length, most, code::PATH_LIMIT, value, "a path") {
+            return None;
+        }
         let input = match &*text {
             "user.name" => Some(Input::Name),
             "user.groups" => Some(Input::Groups),
@@ -120,7 +122,9 @@ impl<'d> Checker<'d> {
             self.time_of_day(operator, operand)?
         } else {
             let test = self.predicate(condition, operand, operator, None)?;
-            if let Some(operand) = operand.filter(|_| operator != Operator::Exists) {
+            if let Some(operand) = operand
+                && operator != Operator::Exists
+            {
                 self.check_input_operand(&input, operator, operand);
             }
             (InputCheck::Passes(test), false)
@@ -150,8 +154,9 @@ impl<'d> Checker<'d> {
     fn check_input_operand(&mut self, input: &Input, operator: Operator, operand: Value<'d>) {
         let is_list = matches!(operator, Operator::In | Operator::NotIn);
         let is_pattern = matches!(operator, Operator::Regex | Operator::NotRegex);
-        let elements = operand.elements().filter(|_| is_list);
-        for value in elements.chain((!is_list).then_some(operand)) {
+        let values =
+            if is_list { Vec::from_iter(operand.elements()) } else { Vec::from([operand]) };
+        for value in values {
             let text = value.as_str().unwrap_or_default();
             let fault: String = match input {
                 Input::Claim(_) => continue,

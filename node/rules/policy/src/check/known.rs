@@ -47,7 +47,9 @@ impl<'d> Checker<'d> {
             self.missing(value, "a set", "kind");
         }
         let is_shared = self.flag(shared, "`shared`") == Some(true);
-        if let Some(place) = expires.or(max).filter(|_| is_shared) {
+        if let Some(place) = expires.or(max)
+            && is_shared
+        {
             let message =
                 "only administrators add to a shared set, so it has no `expires` or `max`";
             self.findings.error(code::SET, place, message.into());

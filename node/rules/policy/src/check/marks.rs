@@ -19,12 +19,12 @@ impl<'d> Checker<'d> {
             return self.wrong_type(value, "`marks`", "an object of names and their settings");
         }
         let fault = format!("a policy can have at most {MARKS} marks");
-        self.or_error((value.len() <= MARKS).then_some(()), code::MARK, value, &fault);
+        self.require(value.len() <= MARKS, code::MARK, value, &fault);
         for (key, fields) in value.entries().take(MARKS) {
             let name = key.as_str().unwrap_or_default();
             let fault =
                 format!("a mark's name has 1 to {LABEL_BYTES} characters from `a-z 0-9 _ -`");
-            self.or_error(is_label(&name).then_some(()), code::MARK, key, &fault);
+            self.require(is_label(&name), code::MARK, key, &fault);
             let mark = self.mark_definition(&name, fields);
             self.marks.insert(name.into_owned(), mark);
         }
@@ -38,7 +38,7 @@ impl<'d> Checker<'d> {
         let expires_seconds = self.or_error(seconds, code::MARK, expires?, fault)?;
         let listed = self.filled_list(kinds?, "`kinds`");
         let fault = format!("a mark has at most {MARK_VALUES} values");
-        self.or_error((listed.len() <= MARK_VALUES).then_some(()), code::MARK, kinds?, &fault)?;
+        self.require(listed.len() <= MARK_VALUES, code::MARK, kinds?, &fault)?;
         let kinds =
             listed.into_iter().map(|it| self.word(it, "a kind", code::WORD, &MarkKind::NAMED));
         Some(MarkDefinition {
@@ -52,7 +52,7 @@ impl<'d> Checker<'d> {
     pub(super) fn left_marks(&mut self, list: Value<'d>) -> Vec<MarkPlan> {
         let entries = self.list(list, "`mark`");
         let fault = format!("`mark` can have at most {MARK_VALUES} entries");
-        self.or_error((entries.len() <= MARK_VALUES).then_some(()), code::MARK, list, &fault);
+        self.require(entries.len() <= MARK_VALUES, code::MARK, list, &fault);
         let plans = entries.into_iter().filter_map(|entry| {
             let [name, values] = self.fields(entry, "an entry of `mark`", ["name", "values"])?;
             self.require_fields(entry, "an entry of `mark`", &["name", "values"]);

@@ -32,7 +32,9 @@ impl<'d> Checker<'d> {
         };
         let [require, deny_if, limits, deny, only, schema, results, labels] = basic;
         for (member, name) in [(deny, "deny"), (only, "only"), (remember, "remember")] {
-            if let Some(member) = member.filter(|_| is_star) {
+            if let Some(member) = member
+                && is_star
+            {
                 let message = format!("`{name}` cannot be used under `*`");
                 let help = "add it to each tool that it applies to".into();
                 self.findings.error_with_help(code::STAR, member, message, help);
@@ -111,7 +113,7 @@ impl<'d> Checker<'d> {
             let help = "write one rule for each argument, or list several sets in `value`".into();
             self.findings.error_with_help(code::SET, value, message, help);
         }
-        let each = each.filter(|_| conditions.len() == listed.len());
+        let each = if conditions.len() == listed.len() { each } else { None };
         let is_alone =
             in_deny_if && each.is_none() && conditions.iter().all(|it| it.sets().is_none());
         Some(Rule {
@@ -133,7 +135,7 @@ impl<'d> Checker<'d> {
         let fault = "`marked` and `refused_by` belong in a `deny_if` rule, without each other, \
                      `each` or `not_known`";
         let code = if marked.is_some() { code::MARK } else { code::CHECK };
-        self.or_error((fits && marked.and(check).is_none()).then_some(()), code, place, fault)?;
+        self.require(fits && marked.and(check).is_none(), code, place, fault)?;
         match marked {
             Some(marked) => {
                 self.marked(marked).map(|(plan, is_own)| RuleSubject::Mark(plan, is_own))

@@ -44,7 +44,9 @@ impl<'d> Checker<'d> {
                            with `commands`, `expand`, `read` or `variables`";
             self.findings.error(code::VALUE, other, message.into());
         }
-        if let Some(flags) = flags.filter(|_| blocked.is_none()) {
+        if let Some(flags) = flags
+            && blocked.is_none()
+        {
             let message = "`flags` needs `blocked`; an entry of `commands` lists its own flags";
             self.findings.error(code::VALUE, flags, message.into());
         }

@@ -49,11 +49,11 @@ pub(super) fn finding(text: &str, error: ParseError) -> Finding {
         | ParseErrorKind::Number
         | ParseErrorKind::Trailing => code::SYNTAX,
     };
-    let SyntaxProblem { span, message, help } =
-        yaml(text).filter(|_| code == code::SYNTAX).unwrap_or_else(|| {
-            let open = &open;
-            StopPosition { text, at, open }.fault(error.kind)
-        });
+    let of_yaml = if code == code::SYNTAX { yaml(text) } else { None };
+    let SyntaxProblem { span, message, help } = of_yaml.unwrap_or_else(|| {
+        let open = &open;
+        StopPosition { text, at, open }.fault(error.kind)
+    });
     let (line, column) = line_and_column(text, span.start);
     let (end_line, end_column) = line_and_column(text, span.end);
     Finding {

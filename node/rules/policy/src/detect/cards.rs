@@ -153,7 +153,8 @@ fn is_card(digits: &[u8], is_v2: bool) -> bool {
     let weighted = digits.iter().rev().enumerate().map(|(place, digit)| {
         u32::from(if place % 2 == 0 { *digit } else { digit * 2 % 10 + digit / 5 })
     });
-    let mut networks = NETWORKS.iter().chain(MORE_NETWORKS.iter().filter(|_| is_v2));
+    let more = if is_v2 { &MORE_NETWORKS[..] } else { &[] };
+    let mut networks = NETWORKS.iter().chain(more);
     networks.any(|(range, lengths)| range.contains(&prefix) && lengths.contains(&digits.len()))
         && weighted.sum::<u32>().is_multiple_of(10)
 }

@@ -226,7 +226,7 @@ fn backslash(text: &[u8]) -> Option<(char, usize)> {
 fn utf16(text: &[u8]) -> Option<(char, usize)> {
     let high = number(text, 4, 16)?;
     let letter = run_end(text, 4, |b| b == b'\\');
-    let low = after(text, letter).strip_prefix(b"u").filter(|_| letter > 4);
+    let low = if letter > 4 { after(text, letter).strip_prefix(b"u") } else { None };
     Some(match (high, low.and_then(|low| number(low, 4, 16))) {
         (0xd800..0xdc00, Some(low @ 0xdc00..0xe000)) => {
             let code = 0x1_0000 + ((high - 0xd800) << 10) + (low - 0xdc00);

@@ -80,8 +80,9 @@ impl Alphabet {
 
 impl FormatIndex {
     fn new(is_v2: bool) -> Self {
-        let prefixed = FIRST_LIST.iter().chain(SECOND_LIST.iter().filter(|_| is_v2));
-        let marked = MARKED.iter().filter(|_| is_v2);
+        let second_list = if is_v2 { &SECOND_LIST[..] } else { &[] };
+        let prefixed = FIRST_LIST.iter().chain(second_list);
+        let marked = if is_v2 { MARKED.iter() } else { [].iter() };
         let mut sorted: Vec<TokenFormat> = prefixed
             .map(|rest| (None, *rest))
             .chain(marked.map(|(alphabet, bytes, rest)| (Some((*alphabet, *bytes)), *rest)))
@@ -90,8 +91,11 @@ impl FormatIndex {
         sorted.sort_by_key(|format| format.rest.0);
         let mut all = Vec::from_iter(sorted.iter().flat_map(|it| beginnings(it.rest.0.as_bytes())));
         // JSON Web Tokens and Discord's tokens have no entry in the table.
-        let discord = ["=M", "=N", "=O", ":M", ":N", ":O", "NR"].into_iter().filter(|_| is_v2);
-        all.extend(["ewo", "eyA", "eyJ"].into_iter().chain(discord).map(Vec::from));
+        all.extend(["ewo", "eyA", "eyJ"].map(Vec::from));
+        if is_v2 {
+            let discord = ["=M", "=N", "=O", ":M", ":N", ":O", "NR"];
+            all.extend(discord.map(Vec::from));
+        }
         all.sort_unstable();
         all.dedup();
         Self { sorted, beginnings: Literals::new(&all) }
@@ -217,7 +221,7 @@ pub(super) fn each(text: &[u8], run: Range<usize>, is_v2: bool, show: Show<'_>) 
             {
                 // Later candidates in this part would see the same following parts, so skip them.
                 no_jwt_before = run_end(text, at, is_base64url);
-                jwt_end(text, no_jwt_before).filter(|_| no_jwt_before > at + 10)
+                if no_jwt_before > at + 10 { jwt_end(text, no_jwt_before) } else { None }
             }
             [b'M' | b'N' | b'O', ..] if is_v2 && begins_word(text, at) => discord_end(text, at),
             [b'=' | b':', b'M' | b'N' | b'O', ..] if is_v2 => {

@@ -105,7 +105,9 @@ fn in_plain(text: &str, show: Show<'_>) {
         }
         let (before, rest) = text.split_at(at);
         let flag = FLAGS.iter().find(|flag| rest.starts_with(**flag));
-        if let Some(flag) = flag.filter(|_| before.ends_with(BLACK_FLAG)) {
+        if let Some(flag) = flag
+            && before.ends_with(BLACK_FLAG)
+        {
             flag_end = at + flag.len();
             continue;
         }

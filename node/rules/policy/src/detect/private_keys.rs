@@ -53,7 +53,8 @@ fn key_end(text: &[u8], body: usize) -> Option<usize> {
         if after(text, at).starts_with(b"----") {
             let label = run_end(before(text, at + 8), at, |b| b == b'-');
             let closing = armour_end(text, label, b"END ");
-            return closing.filter(|_| last > body).or(cut);
+            let closing = if last > body { closing } else { None };
+            return closing.or(cut);
         }
         let end = run_end(text, run_end(text, at, is_base64), |b| b == b'=');
         let gap = part(text, last..at);

@@ -460,9 +460,12 @@ fn change_text(one: Value<'_>, two: Value<'_>) -> String {
     let [old, new] = [one, two].map(|it| condition_with(it, |value| shortened(value.raw())));
     let text = format!("{old} becomes {new}");
     let values = one.get("value").zip(two.get("value"));
-    let Some((old, new)) = values.filter(|_| text.contains('…')) else {
+    let Some((old, new)) = values else {
         return text;
     };
+    if !text.contains('…') {
+        return text;
+    }
     let op = one.get("op").and_then(Value::as_str).unwrap_or_default();
     let is_parsed = matches!(&*op, "sql" | "not_sql" | "shell" | "not_shell");
     let members = |value: Value<'_>| -> ShownParts {

@@ -27,7 +27,7 @@ pub(crate) fn time_zone(name: &str) -> Option<TimeZone> {
 pub(crate) fn minute_of_day(text: &str) -> Option<u16> {
     let number = |digits: &str| {
         let is_plain = digits.len() == 2 && digits.bytes().all(|byte| byte.is_ascii_digit());
-        digits.parse::<u16>().ok().filter(|_| is_plain)
+        if is_plain { digits.parse::<u16>().ok() } else { None }
     };
     let (hour, minute) = text.split_once(':')?;
     let hour = number(hour)?;

@@ -175,7 +175,9 @@ fn document<S: Simd>(simd: S, tape: &mut Tape<'_>) -> Option<()> {
             if tape.here.close == NOTHING_CLOSES {
                 return cursor.peek().is_none().then_some(());
             }
-            cursor.take_adjacent(tape.here.close).then_some(())?;
+            if !cursor.take_adjacent(tape.here.close) {
+                return None;
+            }
             tape.leave(cursor.at)?;
             tape.here.count = tape.here.count.wrapping_add(1);
         }
@@ -257,7 +259,9 @@ impl Tape<'_> {
     #[cold]
     #[inline(never)]
     fn any_key<S: Simd>(&mut self, mut cursor: TextCursor<'_, S>) -> Option<u32> {
-        (cursor.peek()? == b'"').then_some(())?;
+        if cursor.peek()? != b'"' {
+            return None;
+        }
         let start = cursor.at;
         let content = cursor.simd.vectorize(
             #[inline(always)]
@@ -265,12 +269,16 @@ impl Tape<'_> {
         )?;
         let quoted = self.text.get(start as usize..cursor.at as usize)?;
         let inner = quoted.get(1..quoted.len() - 1)?;
-        is_allowed_key(inner, content, self.limits.key_bytes).then_some(())?;
+        if !is_allowed_key(inner, content, self.limits.key_bytes) {
+            return None;
+        }
         let bit = key_bit(quoted.as_bytes());
         if content == StringContent::Escaped {
             self.here.keys = SORT_KEYS;
         } else if self.may_have(bit) {
-            is_new_key(self.text, &self.nodes, self.here.node, quoted).then_some(())?;
+            if !is_new_key(self.text, &self.nodes, self.here.node, quoted) {
+                return None;
+            }
         }
         self.here.keys |= bit;
         self.string(content, start, cursor.at);
@@ -282,7 +290,9 @@ impl Tape<'_> {
         let len = end.wrapping_sub(start) as usize;
         if has_exponent || len > self.unchecked_number_bytes {
             let number = self.text.get(start as usize..end as usize)?;
-            is_allowed_number(number, self.limits.number_bytes).then_some(())?;
+            if !is_allowed_number(number, self.limits.number_bytes) {
+                return None;
+            }
         }
         self.push(TapeNode::new(Kind::Number, start, end));
         Some(())
@@ -310,7 +320,9 @@ impl Tape<'_> {
                 return None;
             }
             if left.count > COMPARED_KEYS_MAX || left.keys == SORT_KEYS {
-                has_each_key_once(self.text, &self.nodes, left.node).then_some(())?;
+                if !has_each_key_once(self.text, &self.nodes, left.node) {
+                    return None;
+                }
             }
         }
         let next = narrow(self.nodes.len());

@@ -44,7 +44,9 @@ fn document<'t, S: Simd>(
     text: &'t str,
     show: FieldSink<'_, 't>,
 ) -> Option<()> {
-    cursor.take(b'{').then_some(())?;
+    if !cursor.take(b'{') {
+        return None;
+    }
     // The key of the top-level field whose object is open, and where that object starts.
     let mut parent: Option<(&str, u32)> = None;
     let mut is_closed = cursor.take(b'}');
@@ -55,11 +57,17 @@ fn document<'t, S: Simd>(
                 None => return cursor.peek().is_none().then_some(()),
             }
         } else {
-            (cursor.peek()? == b'"').then_some(())?;
+            if cursor.peek()? != b'"' {
+                return None;
+            }
             let key_start = cursor.at as usize + 1;
-            (cursor.string()? != StringContent::Escaped).then_some(())?;
+            if cursor.string()? == StringContent::Escaped {
+                return None;
+            }
             let key = text.get(key_start..cursor.at as usize - 1)?;
-            cursor.take(b':').then_some(())?;
+            if !cursor.take(b':') {
+                return None;
+            }
             cursor.peek()?;
             let start = cursor.at;
             if parent.is_none() && cursor.take(b'{') {
@@ -77,7 +85,9 @@ fn document<'t, S: Simd>(
         });
         is_closed = !cursor.take(b',');
         if is_closed {
-            cursor.take(b'}').then_some(())?;
+            if !cursor.take(b'}') {
+                return None;
+            }
         }
     }
 }
@@ -98,9 +108,13 @@ fn skip<S: Simd>(mut cursor: TextCursor<'_, S>) -> Option<u32> {
     let mut depth = 0;
     loop {
         if objects & 1 == 1 {
-            (cursor.peek()? == b'"').then_some(())?;
+            if cursor.peek()? != b'"' {
+                return None;
+            }
             cursor.string()?;
-            cursor.take(b':').then_some(())?;
+            if !cursor.take(b':') {
+                return None;
+            }
         }
         match cursor.peek()? {
             b'"' => _ = cursor.string()?,
@@ -109,7 +123,9 @@ fn skip<S: Simd>(mut cursor: TextCursor<'_, S>) -> Option<u32> {
                 cursor.step();
                 let is_object = first == b'{';
                 if !cursor.take(if is_object { b'}' } else { b']' }) {
-                    (depth < u64::BITS).then_some(())?;
+                    if depth >= u64::BITS {
+                        return None;
+                    }
                     (objects, depth) = (objects << 1 | u64::from(is_object), depth + 1);
                     continue;
                 }
@@ -124,7 +140,9 @@ fn skip<S: Simd>(mut cursor: TextCursor<'_, S>) -> Option<u32> {
                 break;
             }
             let close = if objects & 1 == 1 { b'}' } else { b']' };
-            cursor.take(close).then_some(())?;
+            if !cursor.take(close) {
+                return None;
+            }
             (objects, depth) = (objects >> 1, depth - 1);
         }
     }

@@ -123,7 +123,9 @@ fn check_escapes(
             [b'u', rest @ ..] => match code_unit(rest)? {
                 0xd800..=0xdbff => {
                     let low = code_unit(rest.get(4..)?.strip_prefix(b"\\u")?)?;
-                    (0xdc00..=0xdfff).contains(&low).then_some(())?;
+                    if !(0xdc00..=0xdfff).contains(&low) {
+                        return None;
+                    }
                     low_surrogate_at = at + UNICODE_ESCAPE_BYTES;
                 }
                 0xdc00..=0xdfff => return None,

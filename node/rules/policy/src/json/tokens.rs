@@ -77,7 +77,9 @@ impl<'t, S: Simd> TextCursor<'t, S> {
         let mut window = self.window()?;
         if !window.starts_with(b"\"") {
             core::hint::cold_path();
-            (self.peek()? == b'"').then_some(())?;
+            if self.peek()? != b'"' {
+                return None;
+            }
             window = self.window()?;
         }
         let len = count_plain(self.simd, window.get(1..)?.first_chunk()?) as usize;
@@ -149,7 +151,9 @@ impl<'t, S: Simd> TextCursor<'t, S> {
     /// Moves past one digit or more.
     #[inline(always)]
     fn digits(&mut self) -> Option<()> {
-        self.byte()?.is_ascii_digit().then_some(())?;
+        if !self.byte()?.is_ascii_digit() {
+            return None;
+        }
         self.step();
         while self.byte().is_some_and(|byte| byte.is_ascii_digit()) {
             self.step();

@@ -111,7 +111,7 @@ impl<'d> Value<'d> {
     /// The string, if it is one and has no escapes.
     #[inline]
     pub fn as_plain_str(self) -> Option<&'d str> {
-        self.string_text().filter(|_| !self.node.escaped)
+        if self.node.escaped { None } else { self.string_text() }
     }
 
     /// The characters of the string without its escapes, if it is one.

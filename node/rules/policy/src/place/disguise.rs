@@ -86,7 +86,7 @@ fn is_wide_escape(after: &[u8]) -> bool {
 fn hex(digits: &[u8]) -> Option<u8> {
     let text = core::str::from_utf8(digits).ok()?;
     let plain = digits.iter().all(u8::is_ascii_hexdigit);
-    u8::from_str_radix(text, 16).ok().filter(|_| plain)
+    if plain { u8::from_str_radix(text, 16).ok() } else { None }
 }
 
 /// Characters that become a slash or backslash under NFKC or in a Windows code page.

@@ -57,7 +57,8 @@ pub(super) enum FieldFormat {
 
 impl FieldFormat {
     fn of(key: Value<'_>, within: Within) -> Self {
-        match key.as_str().as_deref().filter(|_| within != Within::Structured) {
+        let as_str = if within == Within::Structured { None } else { key.as_str().as_deref() };
+        match as_str {
             Some("uri" | "src") => Self::Uri,
             Some("blob" | "lastModified" | "role" | "audience") => Self::Fixed,
             Some("data") if within == Within::Content => Self::Fixed,
@@ -111,7 +112,7 @@ impl<'d> Texts<'d> {
         format: FieldFormat,
         context: FieldContext<'d>,
     ) {
-        let number = value.number_text().filter(|_| within == Within::Structured);
+        let number = if within == Within::Structured { value.number_text() } else { None };
         if let Some(text) = value.as_str().or_else(|| number.map(Cow::Borrowed)) {
             self.values.push(MessageText {
                 span: value.span(),

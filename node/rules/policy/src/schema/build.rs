@@ -234,7 +234,7 @@ impl<'d> SchemaBuilder<'d> {
         keyword: &'static str,
         value: Value<'d>,
     ) -> Built<()> {
-        let own = |keyword| schema.get(keyword).filter(|_| !self.is_draft_7);
+        let own = |keyword| if self.is_draft_7 { None } else { schema.get(keyword) };
         let [least, most] = [own("minContains"), own("maxContains")];
         let check = match keyword {
             "$ref" => {
@@ -308,11 +308,13 @@ impl<'d> SchemaBuilder<'d> {
         for (key, one) in members("properties")? {
             let name = name(key)?;
             let at = self.node(one)?;
-            let default = one
-                .get("default")
-                .or_else(|| self.references.target(one)?.get("default"))
-                .filter(|_| !required.contains(&*name.exact));
-            properties.defaults.extend(default.map(|value| (at, value.index())));
+            let default =
+                one.get("default").or_else(|| self.references.target(one)?.get("default"));
+            if let Some(value) = default
+                && !required.contains(&*name.exact)
+            {
+                properties.defaults.push((at, value.index()));
+            }
             properties.named.push((name, at));
         }
         for (key, one) in members("patternProperties")? {
@@ -326,7 +328,7 @@ impl<'d> SchemaBuilder<'d> {
         let is_alone = !self.is_draft_7 && !has_in_place(schema);
         let rest = schema
             .get("additionalProperties")
-            .or_else(|| schema.get("unevaluatedProperties").filter(|_| is_alone));
+            .or_else(|| if is_alone { schema.get("unevaluatedProperties") } else { None });
         properties.additional = rest.map(|one| self.node(one)).transpose()?;
         Ok(properties)
     }

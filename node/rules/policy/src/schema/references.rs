@@ -41,7 +41,7 @@ impl<'d> References<'d> {
         let mut base = base.clone();
         let refers = schema.get("$ref").is_some();
         let text = |key| schema.get(key)?.as_str();
-        let id = text("$id").filter(|_| !(self.is_draft_7 && refers));
+        let id = if self.is_draft_7 && refers { None } else { text("$id") };
         let id = id.and_then(|id| base.join(id.trim_end_matches('#')).ok());
         if let Some(id) = id.filter(|id| id.as_str().len() <= ADDRESS_BYTES_MAX) {
             base = id;

@@ -59,7 +59,10 @@ impl Schema {
         depth: usize,
         steps: &mut usize,
     ) -> Option<bool> {
-        let checks = self.nodes.get(at).filter(|_| depth < SCHEMA_DEPTH)?;
+        let checks = self.nodes.get(at)?;
+        if depth >= SCHEMA_DEPTH {
+            return None;
+        }
         *steps = steps.checked_sub(1 + checks.len())?;
         for (_, check) in checks {
             if let KeywordCheck::Properties(Properties { named, .. }) = check {
@@ -125,7 +128,7 @@ impl<'s> Validation<'s> {
         under: &'static str,
         value: Value<'_>,
     ) -> Result<(), SchemaViolation> {
-        let checks = self.schema.nodes.get(index).filter(|_| self.depth < SCHEMA_DEPTH);
+        let checks = if self.depth < SCHEMA_DEPTH { self.schema.nodes.get(index) } else { None };
         let checks = checks.ok_or_else(|| doubt(under, value))?;
         let each = if value.kind() == Kind::Number { value.span().len() } else { 1 };
         self.spend(1 + checks.len() * each).ok_or_else(|| doubt(under, value))?;
@@ -302,8 +305,10 @@ impl<'s> Validation<'s> {
     #[inline(never)]
     fn matches(&mut self, pattern: usize, text: Value<'_>) -> Option<bool> {
         self.spend(text.span().len())?;
-        let pattern =
-            self.schema.patterns.get(pattern).filter(|_| text.span().len() <= REGEX_TEXT_BYTES)?;
+        let pattern = self.schema.patterns.get(pattern)?;
+        if text.span().len() > REGEX_TEXT_BYTES {
+            return None;
+        }
         pattern.is_match(&text.as_str()?, &mut self.steps)
     }
 
@@ -347,7 +352,7 @@ impl<'s> Validation<'s> {
         {
             self.excuse_default(properties.defaults.get(&at), member, misfit)?;
         }
-        let mut additional = properties.additional.filter(|_| own.is_none());
+        let mut additional = if own.is_none() { properties.additional } else { None };
         for (pattern, at) in &properties.patterned {
             let Some(pattern) = pattern else {
                 // The key may match the unchecked pattern, so it cannot be treated as additional.

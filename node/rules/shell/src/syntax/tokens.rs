@@ -188,7 +188,7 @@ impl<'a> ShellScanner<'a> {
         out.item(self.word()?)?;
         self.skip_blanks();
         out.word("in".into());
-        (self.word()?.source == "in").then_some(()).ok_or_else(|| ambiguous(start))
+        if self.word()?.source == "in" { Ok(()) } else { Err(ambiguous(start)) }
     }
 
     /// Tracks the nesting, which bounds the grammar's recursion.

@@ -248,7 +248,7 @@ fn check_braces(source: &str, unquoted: &str) -> ShellResult {
         }
         previous = c;
     }
-    (open == 0).then_some(()).ok_or_else(|| ambiguous(source))
+    if open == 0 { Ok(()) } else { Err(ambiguous(source)) }
 }
 
 /// Whether the character separates words in some locale. The list does not follow Unicode's

@@ -82,9 +82,12 @@ impl State {
         open: &'r [DeferredRule],
         earlier: &[AdmissionControls],
     ) -> Vec<&'r DeferredRule> {
-        let Some(grant) = self.grant(grant).filter(|_| !open.is_empty()) else {
+        let Some(grant) = self.grant(grant) else {
             return Vec::new();
         };
+        if open.is_empty() {
+            return Vec::new();
+        }
         let account = self.account_of(grant);
         let has_seen = |(label, least): &(Label, u64)| {
             let sum = self.label_total(&account, label);
@@ -211,7 +214,7 @@ impl State {
         waivable: &[u32],
     ) -> Result<DenialDetails, Rejection> {
         let is_new = |request: &&ApprovalRequest| self.request(&request.id).is_none();
-        let request = ruling.request.as_deref().filter(|_| self.version() >= RELEASE_1_2);
+        let request = if self.version() >= RELEASE_1_2 { ruling.request.as_deref() } else { None };
         let until = request.filter(is_new).map(|request| request.until);
         match until.and_then(|until| tally.denies_until(&element.decision, waivable, until)) {
             Some(exceeded) => spent_ruling(tally, exceeded),

@@ -50,7 +50,8 @@ fn uses_until(parts: &IntentParts, call: CallId) -> impl Iterator<Item = &MarkUs
 impl<'a> FactTexts<'a> {
     pub(super) fn new(facts: &'a RuleFacts, verdict: &RecordedDecision<'_>, now: Micros) -> Self {
         let is_admitted = matches!(verdict, RecordedDecision::Allow);
-        let left = facts.marks.iter().filter(|_| is_admitted).flat_map(|it| left_at(it, now));
+        let stored = if is_admitted { facts.marks.as_ref() } else { None };
+        let left = stored.into_iter().flat_map(|it| left_at(it, now));
         let marks = left.map(|(hash, until)| (hex(&hash.0), until.0)).collect();
         Self { facts, key: facts.marks.as_ref().map(|it| hex(&it.key)), marks }
     }

@@ -84,16 +84,22 @@ pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
 pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
     let mut raised = SmallVec::<[_; 2]>::new();
     for sum in sums(packed, now) {
-        (sum.total > 0).then_some(())?;
+        if sum.total <= 0 {
+            return None;
+        }
         if labels.iter().any(|label| label.as_bytes() == sum.label) {
             let (amount, place) = sum.present?;
             let mut varint = [0; VARINT_BYTES_MAX];
             let written = postcard::to_slice(&amount.saturating_add(bytes), &mut varint).ok()?;
-            (written.len() == place.len()).then_some(())?;
+            if written.len() != place.len() {
+                return None;
+            }
             raised.push((place, varint));
         }
     }
-    (raised.len() == labels.len()).then_some(())?;
+    if raised.len() != labels.len() {
+        return None;
+    }
     for (place, varint) in &raised {
         let stored = packed.get_mut(place.clone()).unwrap_or_default();
         for (stored, byte) in stored.iter_mut().zip(varint) {

@@ -140,7 +140,7 @@ impl PartialChecks {
         if run.is_end_proven {
             // After the period, only outcomes follow, and their numbers may have gaps.
             let is_outcome = view.kind == RecordKind::Outcome;
-            return is_outcome.then_some(()).ok_or(Check::Foreign);
+            return if is_outcome { Ok(()) } else { Err(Check::Foreign) };
         }
         let expected = run.last_gs.saturating_add(1);
         let gap = Check::GrantSequence { expected, found: gs };
@@ -194,7 +194,9 @@ impl PartialChecks {
         if let Some(index) = self.unsealed {
             return Err((index, Check::CheckpointSeal));
         }
-        if let Some(fault) = self.late_start.filter(|_| report.pruned.is_none()) {
+        if let Some(fault) = self.late_start
+            && report.pruned.is_none()
+        {
             return Err(fault);
         }
         let described = self.described.iter();

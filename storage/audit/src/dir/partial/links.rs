@@ -91,7 +91,7 @@ pub fn referents(
     let policy = view.under.and_then(|under| under.policy);
     let is_call = view.kind == RecordKind::Intent;
     // A grant without an owner has label counters of its own, and their reset names its ID.
-    let owner = fields.text("owner").or(view.grant).filter(|_| is_call);
+    let owner = if is_call { fields.text("owner").or(view.grant) } else { None };
     let guardrails = fields.rows("guardrails").flat_map(|row| {
         let kinds: [fn(String) -> Referent; 2] = [Referent::Policy, Referent::Digest];
         kinds.into_iter().zip(row).map(|(kind, text)| kind(text.raw().into()))
@@ -101,7 +101,7 @@ pub fn referents(
         view.under.map(|under| Referent::Server(under.server.raw().into())),
         policy.map(|policy| Referent::Policy(policy.name.raw().into())),
         policy.map(|policy| Referent::Digest(policy.digest.raw().into())),
-        raw("tool_definition").filter(|_| is_call).map(Referent::Digest),
+        if is_call { raw("tool_definition").map(Referent::Digest) } else { None },
         raw("request").map(Referent::Request),
         raw("sign_in").map(Referent::SignIn),
         owner.map(|owner| Referent::Owner(folded(&owner.decode()))),
@@ -189,8 +189,8 @@ impl<'a> GrantNames<'a> {
             let tells_owner = view.kind == RecordKind::Intent;
             return Some(Self {
                 id: id.decode(),
-                label: text("label").filter(|_| tells_owner),
-                owner: text("owner").filter(|_| tells_owner),
+                label: if tells_owner { text("label") } else { None },
+                owner: if tells_owner { text("owner") } else { None },
                 tells_owner,
                 is_rename: false,
             });
@@ -222,7 +222,8 @@ impl<'a> GrantNames<'a> {
 
     /// Whether the record shows that the grant has another name or another owner.
     pub fn contradicts(&self, grant: Option<&str>, user: Option<&str>) -> bool {
-        let grant = grant.filter(|_| self.label.is_some());
-        !self.matches(grant, user.filter(|_| self.tells_owner))
+        let grant = if self.label.is_some() { grant } else { None };
+        let user = if self.tells_owner { user } else { None };
+        !self.matches(grant, user)
     }
 }

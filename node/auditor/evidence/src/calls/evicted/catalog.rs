@@ -96,7 +96,9 @@ impl EvictedCatalog {
         let mut known = self.pages.iter().peekable();
         let mut next = extent.catalog;
         let mut end = extent.before;
-        while let Some(hash) = next.filter(|_| end > extent.retained_from) {
+        while let Some(hash) = next
+            && end > extent.retained_from
+        {
             let page = match known.next_if(|page| page.hash == hash) {
                 Some(page) => page.clone(),
                 None => load(hash, folder, &fetch)?,

@@ -191,7 +191,10 @@ fn describe_block(
             break;
         }
     }
-    let bytes = bytes.get(..length).filter(|_| end <= segment.end)?;
+    let bytes = bytes.get(..length)?;
+    if end > segment.end {
+        return None;
+    }
     let text = |kind| String::from_utf8_lossy(kind).into_owned();
     let first = frames(bytes).next()?.records().next()?;
     Some(CatalogBlock {

@@ -96,8 +96,9 @@ impl SummaryBuilder {
         let start = self.header.start;
         let end = self.header.end;
         let is_chained = |hash| hash == frame.header.prev_frame_hash;
-        (frame.header.first_index == end.index && end.frame_hash.is_none_or(is_chained))
-            .then_some(())?;
+        if frame.header.first_index != end.index || !end.frame_hash.is_none_or(is_chained) {
+            return None;
+        }
         let mut offset = u32::try_from(end.offset - start.offset + HEADER_BYTES as u64).ok()?;
         let first = u32::try_from(end.index - start.index).ok()?;
         for (index, record) in (first..).zip(frame.records()) {

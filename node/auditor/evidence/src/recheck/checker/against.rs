@@ -92,7 +92,9 @@ impl<'a> PolicyTest<'a> {
 
     /// Whether the call only continues an earlier one that had the same arguments.
     fn is_further_round(&mut self, intent: &CheckedIntent<'_>, digest: Option<[u8; 32]>) -> bool {
-        if let Some(digest) = digest.filter(|_| self.draft.is_continued(&intent.call)) {
+        if let Some(digest) = digest
+            && self.draft.is_continued(&intent.call)
+        {
             self.rounds.insert((*intent.call).to_owned(), digest);
         }
         let earlier = intent.resumes.as_deref().and_then(|call| self.rounds.remove(call));
@@ -203,7 +205,7 @@ impl CallChecker<'_> {
             grant: &grant,
             holder: grant.holder.as_deref().unwrap_or(&account),
             effects: policy.effects(tool, arguments),
-            digest: digest.filter(|_| json.is_ok()),
+            digest: if json.is_ok() { digest } else { None },
         };
         test.coverage.count(&standing, arguments, &call.effects);
         let mut missing = Vec::new();
@@ -248,7 +250,8 @@ impl CallChecker<'_> {
     ) -> Option<Permit> {
         let policy = &rules.policy;
         let tool = call.tool;
-        let digest = call.intent.tool_definition.as_deref().filter(|_| policy.needs_schema(tool));
+        let digest =
+            if policy.needs_schema(tool) { call.intent.tool_definition.as_deref() } else { None };
         let definition = digest.and_then(|digest| self.evaluator.definition(digest));
         let schema = definition.as_ref().and_then(|definition| definition.schema.as_ref());
         match policy.decide_with(tool, call.arguments, Pin::Free(schema), inputs) {
@@ -284,7 +287,7 @@ impl CallChecker<'_> {
             .is_some_and(|it| needed.is_subset(&it.needed_inputs(call.tool).claims));
         let has_groups =
             enforced.is_some_and(|it| it.policies().any(|it| it.digest() == policy.own().digest()));
-        let groups = intent.groups.as_deref().filter(|_| has_groups);
+        let groups = if has_groups { intent.groups.as_deref() } else { None };
         let name = intent.owner.as_deref().filter(|name| !name.is_empty() && !name.ends_with(CUT));
         let recorded = has_claims.then(|| inputs::claims(intent).ok()).flatten();
         CallInputs {
@@ -412,8 +415,10 @@ fn readable(
     tool: &str,
     arguments: CallArguments,
 ) -> Result<json::Json, UncheckedReason> {
-    let json = json::parse(arguments?, &ANY_SIZE).ok().filter(|_| !tool.ends_with(CUT));
-    let json = json.ok_or(UncheckedReason::Unreadable)?;
+    let json = json::parse(arguments?, &ANY_SIZE).map_err(|_| UncheckedReason::Unreadable)?;
+    if tool.ends_with(CUT) {
+        return Err(UncheckedReason::Unreadable);
+    }
     if rules.policy.own().reads_omitted(tool, json.root()) {
         return Err(UncheckedReason::Omitted);
     }

@@ -67,7 +67,7 @@ impl CallChecker<'_> {
         let call = self.marking(intent, grant);
         for rule in rules {
             let at = rule.check.as_ref().and_then(|_| checks.next()).unwrap_or(0);
-            let ask = rule.ask.filter(|_| !rule.indeterminate);
+            let ask = if rule.indeterminate { None } else { rule.ask };
             let mut seen = rule.seen.iter();
             let has_seen =
                 seen.all(|(label, least)| self.labels.total(&account, label, intent.t) >= *least);
@@ -91,8 +91,8 @@ impl CallChecker<'_> {
                 }
             } else if let Some(ValueStatus::Uncertain(reason)) = values {
                 found.cannot_check(reason);
-            } else if let Some(status) =
-                values.filter(|_| ask.is_none() || intent.request.is_none())
+            } else if let Some(status) = values
+                && (ask.is_none() || intent.request.is_none())
             {
                 found.violates(ViolationKind::UnknownValue, unknown_value(&name, ask, status));
             } else if let Some(ask) = ask {

@@ -38,8 +38,8 @@ impl PendingFacts {
         let mut facts = Self { left: permit.marks().to_vec(), ..Self::default() };
         for rule in permit.deferred() {
             facts.tested.extend(rule.marked.as_deref().map(|test| (rule.rule, test.clone())));
-            if let Some(question) =
-                rule.check.as_deref().filter(|_| facts.questions.len() < CHECKS_MAX)
+            if let Some(question) = rule.check.as_deref()
+                && facts.questions.len() < CHECKS_MAX
             {
                 let check = question.check.clone();
                 let decision = CheckDecision { rule: rule.rule, check, ..CheckDecision::default() };
@@ -64,7 +64,10 @@ impl CallDecision {
     /// Replaces the values of the marks with their hashes under the marks' key.
     pub fn hash_marks(&mut self, key: &ValueKey) {
         let has_marks = self.has_marks();
-        let Some(facts) = self.facts.as_mut().filter(|_| has_marks) else { return };
+        let Some(facts) = self.facts.as_mut() else { return };
+        if !has_marks {
+            return;
+        }
         let hashes = |marks: &CallMarks| {
             marks
                 .hashed_texts()

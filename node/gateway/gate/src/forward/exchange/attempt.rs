@@ -60,9 +60,9 @@ impl Exchange<'_> {
                 Err(broken) => broken,
             };
             let failure = self.trouble_of(&broken);
-            match copy.take().filter(|_| broken.is_disconnect()) {
-                Some(copy) => outgoing = *copy,
-                None => return Err(self.fault(failure)),
+            match copy.take() {
+                Some(copy) if broken.is_disconnect() => outgoing = *copy,
+                _ => return Err(self.fault(failure)),
             }
             first_failure = Some(failure);
         };
@@ -87,9 +87,12 @@ impl Exchange<'_> {
         let bearer = authorize(gateway, grant, &mut outgoing).map_err(unsent)?;
         let first = self.attempt(route, outgoing.clone(), send_by, bearer.as_ref()).await?;
         self.note_scope(&first);
-        let Some(refused) = bearer.filter(|_| first.status() == StatusCode::UNAUTHORIZED) else {
+        let Some(refused) = bearer else {
             return Ok(first);
         };
+        if first.status() != StatusCode::UNAUTHORIZED {
+            return Ok(first);
+        }
         let replaced = gateway.servers.broker.replace(grant.id, &refused);
         let refusal =
             match tokio::time::timeout(send_by.left(gateway.clock.moment()), replaced).await {

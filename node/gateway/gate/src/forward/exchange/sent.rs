@@ -74,7 +74,7 @@ impl SentParts {
 
     /// The HTTP method and body to send.
     pub(super) fn take_body(&self, call: Call, readers: &Readers) -> (Method, Bytes) {
-        let message = call.message().filter(|_| call.kind() == CallKind::Evaluated);
+        let message = if call.kind() == CallKind::Evaluated { call.message() } else { None };
         let is_evaluated = message.is_some();
         let large = message.filter(|message| message.body_len() > KEPT_BYTES_MAX);
         let hashed = large.map(again).map(CallIdentity::Hashed);

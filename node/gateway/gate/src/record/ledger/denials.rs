@@ -134,7 +134,7 @@ impl Ledger {
             tracing::warn!("denied a call: {reason}");
         }
         self.replica.read(|state| {
-            let pending = denial.request.as_ref().filter(|_| denial.reason == Some("ask"));
+            let pending = if denial.reason == Some("ask") { denial.request.as_ref() } else { None };
             let request = pending.and_then(|(id, _)| state.request(id));
             let wait_seconds = request.map_or(0, |request| request.options.wait_seconds);
             let of_values =

@@ -58,7 +58,9 @@ pub(super) fn command(
             missing.extend(why_missing(&payload));
             fields.push(IntentField::Payload(call.id(), payload));
         }
-        if let Some(context) = call.context().filter(|_| version >= CLIENT_VIEWS) {
+        if let Some(context) = call.context()
+            && version >= CLIENT_VIEWS
+        {
             fields.push(IntentField::Context(call.id(), context));
         }
 
@@ -78,7 +80,8 @@ pub(super) fn command(
         fields.push(IntentField::Controls(controls));
     }
     let first = calls.first().copied();
-    let hook = first.and_then(|call| call.hook.as_ref()).filter(|_| version >= RELEASE_1_1);
+    let hook =
+        if version >= RELEASE_1_1 { first.and_then(|call| call.hook.as_ref()) } else { None };
     fields.extend(hook.map(|hook| IntentField::Hook(hook.details())));
     let receipt = first.and_then(|call| call.receipt.as_ref());
     sender.receipt_key = receipt.map(|receipt| receipt.key.id().to_owned());

@@ -29,7 +29,7 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         let handed = &ended.handed;
         let asks = handed.handles.last().copied().or(handed.again);
-        let asks = asks.filter(|_| handed.asks);
+        let asks = if handed.asks { asks } else { None };
         let inspector = admitted.inspector.as_deref();
         let mut notes = Vec::from_iter(asks.map(OutcomeField::Asks));
         if (handed.task.is_some() || admitted.task.is_some())
@@ -164,7 +164,7 @@ impl Ledger {
             let is_new = |handle: &&Handle| !state.owns_handle(&grant.id, handle);
             let known = state.version() >= HANDLES;
             let new = handed.iter().filter(is_new).copied();
-            new.filter(|_| known).collect()
+            if known { new.collect() } else { Vec::new() }
         });
         if new.is_empty() {
             return Ok(());
@@ -193,7 +193,11 @@ fn follow_task(admitted: &Admitted, ended: &mut CallOutcome) -> Option<OutcomeFi
             end.is_none().then_some(OutcomeField::TaskStarted(task, tool))
         }
         (Some((asked, _)), Some((task, end))) => {
-            Some(OutcomeField::TaskEnded(task, end.filter(|_| task == asked)?))
+            if task == asked {
+                Some(OutcomeField::TaskEnded(task, end?))
+            } else {
+                None
+            }
         }
         // An error may be about the request, and not about the task.
         (Some((task, true)), None)

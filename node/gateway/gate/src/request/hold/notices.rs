@@ -46,17 +46,21 @@ impl WaitNotices {
         let capabilities = hello.map(|it| it.capabilities());
         let takes_urls = capabilities.is_some_and(ClientCapabilities::has_url_elicitation);
         let takes_forms = capabilities.is_some_and(ClientCapabilities::has_form_elicitation);
-        let dialog = ClientDialog::of(call, denied).filter(|_| takes_forms);
+        let dialog = if takes_forms { ClientDialog::of(call, denied) } else { None };
         let (dialog, form) = dialog.map(|it| (it.id, it.params)).unzip();
         let message = match link {
             _ if dialog.is_some() => "Waiting for you to confirm this call".to_owned(),
             Some(link) => format!("Waiting for you to confirm this call at {link}"),
             None => format!("Waiting for the approval of request {request}"),
         };
-        let of_link = link.filter(|_| takes_urls).map(|url| {
-            let message = format!("Review this tool call in your browser (request {request}).");
-            json!({"mode": "url", "url": url, "message": message})
-        });
+        let of_link = if takes_urls {
+            link.map(|url| {
+                let message = format!("Review this tool call in your browser (request {request}).");
+                json!({"mode": "url", "url": url, "message": message})
+            })
+        } else {
+            None
+        };
         let is_legacy = call.wire().era == Era::Legacy && call.takes_requests;
         let own_id = || format!("{CONFIRMATION}-{}", Uuid::from_bytes(call.id().0));
         Self {
@@ -71,7 +75,10 @@ impl WaitNotices {
     /// In the modern era, an elicitation is a result. The client shows it, and then sends the
     /// call again by itself.
     pub(super) fn input_required(&self, call: &Call) -> Option<Reply> {
-        let mut params = self.elicitation.clone().filter(|_| self.id.is_none())?;
+        let mut params = self.elicitation.clone()?;
+        if self.id.is_some() {
+            return None;
+        }
         if let (Value::Object(params), None) = (&mut params, &self.dialog) {
             // This era has no such field, but Copilot CLI cannot parse a link without it.
             let id = Uuid::from_bytes(call.id().0);
@@ -103,9 +110,12 @@ impl WaitNotices {
     pub(super) fn report(&mut self, answer: &ResponseSender, left: Duration) {
         let left = left.as_secs() + 1;
         let is_due = left + PROGRESS_EVERY_SECONDS <= self.reported;
-        let Some((token, message)) = self.progress.as_ref().filter(|_| is_due) else {
+        let Some((token, message)) = self.progress.as_ref() else {
             return;
         };
+        if !is_due {
+            return;
+        }
         self.reported = left;
         let method = "notifications/progress";
         let message = quoted(message);

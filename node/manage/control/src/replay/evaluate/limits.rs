@@ -82,7 +82,7 @@ impl<'p> LimitReplay<'p> {
 
     /// A call that continues another one is not charged again.
     fn limit_of(&self, call: &RecordedCall, charge: &Charge) -> Option<&'p LimitRow> {
-        self.limits.get(charge.limit as usize).filter(|_| call.resumes.is_none())
+        if call.resumes.is_none() { self.limits.get(charge.limit as usize) } else { None }
     }
 
     pub(super) fn room(&self, call: &RecordedCall, charges: &[Charge]) -> Room {

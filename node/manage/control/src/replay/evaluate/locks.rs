@@ -23,9 +23,9 @@ enum LockedParty {
 }
 
 fn party(call: &RecordedCall, locks_user: bool) -> LockedParty {
-    match call.owner.as_deref().filter(|_| locks_user) {
-        Some(user) => LockedParty::User(UserKey::of(user).into()),
-        None => LockedParty::Grant(call.label.split('/').next().unwrap_or_default().to_owned()),
+    match call.owner.as_deref() {
+        Some(user) if locks_user => LockedParty::User(UserKey::of(user).into()),
+        _ => LockedParty::Grant(call.label.split('/').next().unwrap_or_default().to_owned()),
     }
 }
 
@@ -33,7 +33,7 @@ impl LockReplay {
     /// The rule of the lock that denies this call: a real one, or one of the draft.
     pub(super) fn denies(&mut self, draft: &Policy, call: &RecordedCall) -> Option<String> {
         if call.is_locked() || draft.auto_locks().is_empty() {
-            return call.rule.clone().filter(|_| call.is_locked());
+            return if call.is_locked() { call.rule.clone() } else { None };
         }
         self.active(call).or_else(|| {
             let tool = call.tool.as_deref()?;

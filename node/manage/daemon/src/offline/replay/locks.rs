@@ -46,7 +46,9 @@ impl StateReplay<'_> {
         });
         let is_made =
             self.run(put) && self.run(Command::GrantRevoke { actor, grant, expected: None });
-        is_made.then_some(()).ok_or(ReplayError::Refused("a user"))?;
+        if !is_made {
+            return Err(ReplayError::Refused("a user"));
+        }
         self.stand_ins.insert(owner.to_owned(), grant);
         Ok(grant)
     }

@@ -98,11 +98,16 @@ impl StateReplay<'_> {
     }
 
     pub(super) fn intent(&mut self, intent: ReplayedIntent) -> Result<(), ReplayError> {
-        let Some(grant) = grant_id(&intent.grant).filter(|_| intent.verdict == "allow") else {
+        let Some(grant) = grant_id(&intent.grant) else {
             return Ok(());
         };
+        if intent.verdict != "allow" {
+            return Ok(());
+        }
         self.advance_to(intent.t)?;
-        if let Some(owner) = intent.owner.as_ref().filter(|_| self.state.grant(&grant).is_none()) {
+        if let Some(owner) = intent.owner.as_ref()
+            && self.state.grant(&grant).is_none()
+        {
             self.usage.owners.insert(grant, owner.clone());
         }
         // A call that can return labelled data counts one byte when it is admitted.
@@ -135,8 +140,9 @@ impl StateReplay<'_> {
         if frees_approval_and_marks(&outcome.status, outcome.cause.as_deref()) {
             self.usage.marks.remove(&outcome.call);
         }
-        let held = self.usage.open.remove(&outcome.call).filter(|_| !outcome.refunds.is_empty());
-        for (key, amount) in held.into_iter().flatten() {
+        let held = self.usage.open.remove(&outcome.call);
+        let refunded = if outcome.refunds.is_empty() { None } else { held };
+        for (key, amount) in refunded.into_iter().flatten() {
             if let Some(used) = self.usage.quotas.get_mut(&key) {
                 *used = used.saturating_sub(amount);
             }
@@ -185,7 +191,9 @@ impl StateReplay<'_> {
         let counter = |(key, used): (_, u64)| Counter { key, used: used.min(limits::AMOUNT_MAX) };
         for some in Vec::from_iter(current.map(counter)).chunks(limits::COUNTERS_PUT) {
             let put = Command::CountersPut { actor: ACTOR.to_owned(), counters: some.to_vec() };
-            self.run(put).then_some(()).ok_or(ReplayError::Refused("a quota"))?;
+            if !self.run(put) {
+                return Err(ReplayError::Refused("a quota"));
+            }
         }
         let marks = Vec::from_iter(std::mem::take(&mut self.usage.marks).into_values().flatten());
         for some in marks.chunks(limits::MARKS_PUT) {
@@ -203,7 +211,9 @@ impl StateReplay<'_> {
             }
             let labels = [label.into()].into_iter().collect();
             let seen = ToolCommand::Seen { grant, labels, bytes };
-            self.run(seen).then_some(()).ok_or(ReplayError::Refused("a label counter"))?;
+            if !self.run(seen) {
+                return Err(ReplayError::Refused("a label counter"));
+            }
         }
         Ok(())
     }
@@ -242,10 +252,10 @@ impl StateReplay<'_> {
         let has_result =
             tool.is_some() || matches!(&*intent.method, "resources/read" | "prompts/get");
         let own = intent.policy.iter().map(|named| &named.name);
-        let names =
-            own.chain(intent.guardrails.iter().map(|(name, _)| name)).filter(|_| has_result);
+        let names = own.chain(intent.guardrails.iter().map(|(name, _)| name));
+        let names = if has_result { Vec::from_iter(names) } else { Vec::new() };
         let mut labels = Vec::new();
-        for stored in names.filter_map(|name| self.state.policy(name)) {
+        for stored in names.into_iter().filter_map(|name| self.state.policy(name)) {
             let compiled = self.usage.policies.entry(stored.digest.0);
             if let Some(policy) =
                 compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok())

@@ -53,9 +53,12 @@ impl TokenBroker {
         after_refusal: bool,
         within: Duration,
     ) -> Result<Option<StoredTokens>, OAuthError> {
-        let Some(broker) = self.this.upgrade().filter(|_| old.tokens.can_renew()) else {
+        let Some(broker) = self.this.upgrade() else {
             return Ok(Some(old));
         };
+        if !old.tokens.can_renew() {
+            return Ok(Some(old));
+        }
         let at = old.at;
         let begin = || {
             let renewal = Renewal { broker, slot: slot.clone(), old, after_refusal };

@@ -82,7 +82,8 @@ impl ArchiveSourceArgs {
         let stores = stores.ok_or_else(|| of_archive(ArchiveError::Store(unset.to_owned())))?;
         let find = |log: Option<&str>| Archive::find(Arc::clone(&stores.write_once), log);
         let archive = find(self.log_id.as_deref()).or_else(|error| {
-            let trust = trust.as_deref().filter(|_| matches!(error, ArchiveError::SeveralLogs(_)));
+            let trust =
+                if matches!(error, ArchiveError::SeveralLogs(_)) { trust.as_deref() } else { None };
             trust.and_then(log_of_trust_file).and_then(|log| find(Some(&log)).ok()).ok_or(error)
         });
         Ok(OpenedArchive {
@@ -234,7 +235,9 @@ fn check_losses(
             warn("later points have replaced some of its shards, so it also lacks their rows");
         }
         let damage = damage("changes/").or_else(|| damage("state/"));
-        if let Some(damage) = damage.filter(|_| !wishes.accepts_loss) {
+        if let Some(damage) = damage
+            && !wishes.accepts_loss
+        {
             note(&format!("to restore that point, {ACCEPT_LOSS}"));
             return Err(of_archive(damage.into()));
         }

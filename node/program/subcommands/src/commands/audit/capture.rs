@@ -54,7 +54,10 @@ pub(super) fn run(args: CaptureArgs, output: Output) -> Result<Exit, Failure> {
     };
     let mut status: CaptureStatus = client.get(&ROUTE)?;
     let shorter = args.retention.filter(|new| *new < status.retention_seconds);
-    if let Some(seconds) = shorter.filter(|_| status.has_captured && !args.yes) {
+    if let Some(seconds) = shorter
+        && status.has_captured
+        && !args.yes
+    {
         return Err(failure(Exit::Usage, CaptureUnconfirmed(written(seconds))));
     }
     if change != CaptureChange::default() {

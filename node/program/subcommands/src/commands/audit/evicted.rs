@@ -12,7 +12,7 @@ use crate::commands::{Exit, Failure, NodeArgs};
 
 /// The data directory of `log`, if its node has evicted records.
 pub(super) fn data_directory(log: &Path) -> Option<PathBuf> {
-    let root = log.parent().filter(|_| dir::log_dir(log) == *log);
+    let root = if dir::log_dir(log) == *log { log.parent() } else { None };
     let root = Path::new(".").join(root.unwrap_or(log));
     Dir::at(&root).archive_catalog().is_dir().then_some(root)
 }

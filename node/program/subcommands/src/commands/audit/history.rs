@@ -140,7 +140,7 @@ impl HistorySource {
             Self::Node(client) => from_node(client, &[], &mut first),
             Self::Team(_) => return Ok(None),
         };
-        read.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
+        read.or_else(|error| if matches!(error, Failure::Closed) { Ok(()) } else { Err(error) })?;
         Ok(text)
     }
 
@@ -155,7 +155,8 @@ impl HistorySource {
             history.begins_with(record);
             Err(Failure::Closed)
         });
-        first.or_else(|error| matches!(error, Failure::Closed).then_some(()).ok_or(error))?;
+        first
+            .or_else(|error| if matches!(error, Failure::Closed) { Ok(()) } else { Err(error) })?;
         // With a quorum, the newest record is no older than the one that logged the read above.
         from_node(client, &[("last", "1".to_owned())], &mut |_, record| {
             history.ends_with(record);

@@ -169,7 +169,7 @@ fn records(
     let seen = format!("{}:{}:{}", claims.iss, claims.record, claims.frame);
     let options = VerifyOptions {
         // A partial export has no frames.
-        seen: seen.parse().ok().filter(|_| !dir::is_partial(folder.path())),
+        seen: if dir::is_partial(folder.path()) { None } else { seen.parse().ok() },
         ..args.trust.options()
     };
     let report = dir::verify(folder.path(), &options);

@@ -39,7 +39,7 @@ impl GivenArguments {
         }
         let mut all = BTreeMap::new();
         for pair in values {
-            let pair = pair.split_once('=').filter(|_| !pair.starts_with(['=', '{']));
+            let pair = if pair.starts_with(['=', '{']) { None } else { pair.split_once('=') };
             let (name, value) = pair.ok_or_else(|| {
                 invalid("write each argument as `NAME=VALUE`, or pass JSON with `--arguments`")
             })?;
@@ -60,7 +60,7 @@ impl GivenArguments {
         let typed = values.into_iter().map(|(name, text)| {
             let schema = properties.and_then(|all| all.get(&name));
             let json = serde_json::from_str::<Box<RawValue>>(&text).ok();
-            let json = json.filter(|_| !schema.is_some_and(takes_only_text));
+            let json = if schema.is_some_and(takes_only_text) { None } else { json };
             Ok((name, json.map_or_else(|| to_raw_value(&text), Ok)?))
         });
         let typed: serde_json::Result<BTreeMap<_, _>> = typed.collect();

@@ -128,7 +128,7 @@ impl ConfigFiles {
             let message = &finding.message;
             let help = help.collect::<String>();
             // For an error inside a policy, show only the policy's name; the line locates it.
-            let shown = path.get(..2).filter(|_| finding.line > 0);
+            let shown = if finding.line > 0 { path.get(..2) } else { None };
             let object = shown.unwrap_or(&path).join(".");
             format!("{}: {object}: {message}{help}", self.place_of(&path, finding.line.into()))
         });

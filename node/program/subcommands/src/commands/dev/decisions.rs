@@ -75,7 +75,7 @@ impl DecisionFeed {
                 let message = call.and_then(|call| call.message).filter(|it| !it.is_empty());
                 let text = format!("{tool}: {}", message.as_deref().or(record.rule.as_deref())?);
                 let request = record.request.as_deref();
-                let request = request.filter(|_| record.reason.as_deref() == Some("ask"));
+                let request = if record.reason.as_deref() == Some("ask") { request } else { None };
                 let next = request.map(|id| {
                     format!("to allow it once: tollbook approval approve {id} --dir {}", self.dir)
                 });

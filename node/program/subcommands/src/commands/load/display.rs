@@ -98,8 +98,8 @@ fn print_one(measured: &EndpointResults) -> Result<(), Failure> {
         out::line(&format!("  {}  {}{words}", show::count(seen.calls), seen.what))?;
     }
     let rates = measured.by_rate();
-    let several = rates.iter().filter(|_| rates.len() > 1);
-    let rows = several.map(|(rate, figures)| row(show::digits(*rate), figures));
+    let several = if rates.len() > 1 { Vec::from_iter(rates.iter()) } else { Vec::new() };
+    let rows = several.into_iter().map(|(rate, figures)| row(show::digits(*rate), figures));
     let rows: Vec<Vec<String>> = rows.chain([row("all".to_owned(), &measured.total)]).collect();
     let heads =
         ["due/s", "calls", "failed", "responses/s", "p50", "p90", "p99", "p99.9", "longest"];

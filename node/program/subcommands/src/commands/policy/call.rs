@@ -191,7 +191,10 @@ impl OfflineCall {
 /// The call object, or its `params` if it was saved as a whole JSON-RPC request.
 fn call(root: Value<'_>) -> Value<'_> {
     let is_request = root.get("method").is_some_and(|one| one.is_str("tools/call"));
-    root.get("params").filter(|_| is_request).unwrap_or(root)
+    match root.get("params") {
+        Some(found) if is_request => found,
+        _ => root,
+    }
 }
 
 /// Whether a field looks like misnamed arguments. Evaluating the call without them would give a

@@ -118,9 +118,12 @@ pub(in crate::commands) fn run(diff: Diff, output: Output) -> Result<Exit, Failu
 /// A file, or else the active revision of the policy with this name.
 fn current(old: &Path, node: NodeArgs) -> Result<Option<OfflineEvaluator>, Failure> {
     let name = old.to_str().filter(|name| is_name(name) && !name.ends_with(".json"));
-    let Some(name) = name.filter(|_| !old.is_file()) else {
+    let Some(name) = name else {
         return OfflineEvaluator::open(old);
     };
+    if old.is_file() {
+        return OfflineEvaluator::open(old);
+    }
     let client = match node.client() {
         Err(Failure::Client(ClientError::NoNode)) => return OfflineEvaluator::open(old),
         client => client?,

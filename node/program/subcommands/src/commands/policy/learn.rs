@@ -160,10 +160,10 @@ fn server_tools(
         match client.get::<ServerTools>(&["servers", server, "tools"]) {
             Ok(listed) => {
                 let accepted = listed.tools.iter().filter(|tool| tool.accepted.is_some());
-                let built_in = tollbook_hooks::TOOLS.iter().filter(|_| listed.hooks);
+                let built_in: &[&str] = if listed.hooks { &tollbook_hooks::TOOLS } else { &[] };
                 return Ok(accepted
                     .map(|tool| DescribedTool::pinned(&tool.name, tool.accepted.as_deref()))
-                    .chain(built_in.map(|name| DescribedTool::pinned(name, None)))
+                    .chain(built_in.iter().map(|name| DescribedTool::pinned(name, None)))
                     .collect());
             }
             Err(error) if asked.ask => return Err(error.into()),

@@ -268,8 +268,11 @@ fn run_step(
         }
     };
     let ok = expect.is_met(&got);
-    let why =
-        trace.filter(|_| !ok).map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text));
+    let why = if ok {
+        None
+    } else {
+        trace.map(|trace| trace.lines_about(expect.rule.as_deref(), &trial.text))
+    };
     StepResult { why: why.unwrap_or_default(), ..expect.evaluate(line, got) }
 }
 

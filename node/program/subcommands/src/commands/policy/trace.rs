@@ -236,7 +236,7 @@ impl ShownCondition {
             elements: elements.as_ref().map(|all| all.count),
             deciding: elements.as_ref().and_then(|all| all.deciding.clone()),
             value,
-            objection: objection.clone().filter(|_| with_values),
+            objection: if with_values { objection.clone() } else { None },
             decides: *decides,
         }
     }

@@ -87,7 +87,7 @@ pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure
         None => {
             let callback = listen(asked.port.unwrap_or(0))?;
             // With `--headless`, close the listener, or a browser on this machine would hang on it.
-            (callback.url.clone(), Some(callback).filter(|_| !asked.headless))
+            (callback.url.clone(), (!asked.headless).then_some(callback))
         }
     };
     let scopes = asked.scopes.iter().flat_map(|text| text.split_whitespace());

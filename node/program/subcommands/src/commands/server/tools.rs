@@ -82,15 +82,17 @@ fn print(listed: &ServerTools, diff: bool, output: Output) -> Result<(), Failure
     let deadline = Instant::now() + DIFF_WITHIN;
     let waiting: Vec<_> = tools.iter().filter(|tool| tool.state != "accepted").collect();
     let noted = tools.iter().filter(|tool| tool.state == "accepted" && !tool.findings.is_empty());
-    for tool in noted.chain(waiting.iter().copied()).filter(|_| diff) {
-        out::text(&format!(
-            "\n{} is {}{}\n",
-            spelled_out(&tool.name),
-            tool.state,
-            which(tool, tools)
-        ))?;
-        for line in tool.findings.iter().chain(&differences(tool, deadline)) {
-            out::line(&format!("  {}", spelled_out(line)))?;
+    if diff {
+        for tool in noted.chain(waiting.iter().copied()) {
+            out::text(&format!(
+                "\n{} is {}{}\n",
+                spelled_out(&tool.name),
+                tool.state,
+                which(tool, tools)
+            ))?;
+            for line in tool.findings.iter().chain(&differences(tool, deadline)) {
+                out::line(&format!("  {}", spelled_out(line)))?;
+            }
         }
     }
     out::text(&format!("\non change: {}\nhash: {hash}\n", listed.on_change.name()))?;

@@ -89,8 +89,8 @@ impl HostList {
 
     /// The TCP ports to relay.
     pub(in crate::stdio) fn ports(&self) -> BTreeSet<u16> {
-        let observed = OBSERVED_PORTS.into_iter().filter(|_| self.observes);
-        self.hosts.iter().map(|host| host.port).chain(observed).collect()
+        let observed = if self.observes { &OBSERVED_PORTS[..] } else { &[] };
+        self.hosts.iter().map(|host| host.port).chain(observed.iter().copied()).collect()
     }
 
     /// Whether the server may reach a host, at this port or at any. `name` is in lower case.

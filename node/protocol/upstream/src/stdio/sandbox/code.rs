@@ -140,7 +140,9 @@ fn interpreter(script: &Path) -> Option<PathBuf> {
 
 /// The script that the command passes to an interpreter.
 fn script(command: &SandboxedCommand) -> Option<&Path> {
-    is_interpreter(&command.executable).then_some(())?;
+    if !is_interpreter(&command.executable) {
+        return None;
+    }
     let arguments = command.arguments.iter();
     let before_inline_code = arguments.take_while(|it| !matches!(&***it, "-c" | "-e" | "-m"));
     before_inline_code.map(Path::new).find(|path| is_script(path))

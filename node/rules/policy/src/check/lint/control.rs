@@ -38,7 +38,8 @@ pub(super) fn lint<'d>(
                 findings.warning(code::WARN_NO_LABEL, condition.value, message, help);
             }
         }
-        let both = star.filter(|_| !entry.is_star()).into_iter().chain([entry]);
+        let star = if entry.is_star() { None } else { star };
+        let both = star.into_iter().chain([entry]);
         let bytes: usize = both.clone().map(|one| one.value.raw().len()).sum();
         let parts: usize = both.clone().map(|one| one.conditions() + one.tool.results.len()).sum();
         let Some(rest) = left.checked_sub(bytes.saturating_mul(parts)) else {

@@ -51,9 +51,12 @@ impl<'d> Guard<'d> {
 
     /// Whether the text passes all rules that test only this path.
     pub(super) fn passes(&self, text: &str) -> bool {
-        let Some(json) = string(text).filter(|_| self.may_evaluate()) else {
+        let Some(json) = string(text) else {
             return false;
         };
+        if !self.may_evaluate() {
+            return false;
+        }
         let value = json.root();
         let all = |test: &&Predicate| asked(test, value) == Some(true);
         self.require.iter().all(all) && !self.denies_json(&json)
@@ -61,8 +64,7 @@ impl<'d> Guard<'d> {
 
     /// Whether a `deny_if` that tests only this path denies the text.
     pub(super) fn denies(&self, text: &str) -> bool {
-        let json = string(text).filter(|_| self.may_evaluate());
-        json.is_none_or(|json| self.denies_json(&json))
+        string(text).is_none_or(|json| !self.may_evaluate() || self.denies_json(&json))
     }
 
     /// Charges the budget as if every condition were evaluated. Returns false once it is spent.

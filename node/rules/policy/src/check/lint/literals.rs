@@ -250,7 +250,11 @@ fn odd_pattern(pattern: &str) -> Option<LiteralProblem> {
         ))
     } else {
         // A class or an alternation may list such characters on purpose.
-        pasted(pattern).filter(|_| !pattern.contains(['[', '|'])).or_else(|| variable(pattern))
+        if pattern.contains(['[', '|']) {
+            variable(pattern)
+        } else {
+            pasted(pattern).or_else(|| variable(pattern))
+        }
     }
 }
 

@@ -133,7 +133,7 @@ pub(super) fn lint<'d>(
         texts::lint(findings, entry);
         literals::lint(findings, entry);
         if entry.is_reached(&hidden) {
-            let star = star.filter(|_| !entry.is_star());
+            let star = if entry.is_star() { None } else { star };
             rules::parsed_denylists(findings, entry);
             patterns.lint(findings, entry);
             rules::lint(findings, entry, star, &mut comparisons);

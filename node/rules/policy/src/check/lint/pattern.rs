@@ -187,11 +187,15 @@ impl<'d> LintedPattern<'d, '_> {
                 texts.extend(found);
             }
         };
-        for beginning in self.subject.beginnings().iter().filter(|_| !start) {
-            add(&|example| Some([beginning, example].concat()));
+        if !start {
+            for beginning in self.subject.beginnings().iter() {
+                add(&|example| Some([beginning, example].concat()));
+            }
         }
-        for ending in self.subject.endings().iter().filter(|_| !end) {
-            add(&|example| ended(self.subject, example, ending));
+        if !end {
+            for ending in self.subject.endings().iter() {
+                add(&|example| ended(self.subject, example, ending));
+            }
         }
         if texts.is_empty() {
             // An extra `x` is harmless, but shows that the pattern is unanchored.

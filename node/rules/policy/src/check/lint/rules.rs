@@ -185,9 +185,12 @@ fn same<'d>(findings: &mut Findings<'d>, rules: &[Placed<'d, Rule>], what: &str)
     let mut alone: BTreeMap<[u8; 32], Value<'d>> = BTreeMap::new();
     let mut silent = Vec::new();
     for rule in rules {
-        let Some(list) = rule.value.get("conditions").filter(|_| rule.read.each.is_none()) else {
+        let Some(list) = rule.value.get("conditions") else {
             continue;
         };
+        if rule.read.each.is_some() {
+            continue;
+        }
         let whole = digest(list);
         let parts = || list.elements().map(digest);
         let narrower = || parts().find_map(|part| alone.get(&part).copied());

@@ -26,7 +26,9 @@ impl StateReplay<'_> {
         let grant = grant_id(&change.target).ok_or(ReplayError::Refused("a grant"))?;
         // No command can give a grant requested access, or take it away, without its request.
         let is_requested = change.action == "grant_put" && change.value("access_until").is_some();
-        if let Some(owner) = change.value("owner").filter(|_| is_requested) {
+        if let Some(owner) = change.value("owner")
+            && is_requested
+        {
             return Ok(ChangeResult::Locked(self.user_target(owner)?));
         }
         if self.state.grant(&grant).is_none() {
@@ -69,9 +71,12 @@ impl StateReplay<'_> {
         let server = after(change, "server").map_or(Some(ServerId::ALL), server_id);
         let server = server.filter(|id| *id == ServerId::ALL || self.state.server(id).is_some());
         let is_of_sso = change.action == "grant_put" && change.revision == 1;
-        let Some((server, owner)) = server.zip(after(change, "owner")).filter(|_| is_of_sso) else {
+        let Some((server, owner)) = server.zip(after(change, "owner")) else {
             return Ok(ChangeResult::Done);
         };
+        if !is_of_sso {
+            return Ok(ChangeResult::Done);
+        }
         // It keeps its ID, and so its quotas, its locks and a later revocation.
         let is_created = self.run(Command::GrantPut(GrantPut {
             actor: ACTOR.to_owned(),
@@ -116,7 +121,9 @@ impl StateReplay<'_> {
         let is_same = (&put.label, &put.owner, put.server, &put.policy)
             == (&old.label, &old.owner, old.server, &old.policy)
             && (put.not_before, put.expires) == (old.not_before, old.expires);
-        (is_same || self.run(Command::GrantPut(put))).then_some(())?;
+        if !is_same && !self.run(Command::GrantPut(put)) {
+            return None;
+        }
         let binding = SenderBinding {
             certificate: after(change, "certificate").map(str::to_owned),
             networks: list_after(change, "networks")?,

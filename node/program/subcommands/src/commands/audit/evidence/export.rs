@@ -95,7 +95,7 @@ impl Export {
     fn client(&self) -> Result<AdminClient, Failure> {
         let mut dir = None;
         if let (Some(log), None) = (self.folders().0, &self.addr) {
-            let root = log.parent().filter(|_| dir::log_dir(log) == log);
+            let root = if dir::log_dir(log) == log { log.parent() } else { None };
             let root = Path::new(".").join(root.unwrap_or(log));
             if Dir::at(&root).run()?.is_none() {
                 let dir = log.display().to_string();
@@ -228,7 +228,9 @@ pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     }
     let report = made.verification();
     let is_unproven = report.partial.iter().any(|of| of.unproven_ends() > 0);
-    if let Some(why) = no_census.filter(|_| is_unproven) {
+    if let Some(why) = no_census
+        && is_unproven
+    {
         warn(&format!(
             "the export cannot prove that the newest records are included, because no running \
              node signed their count: {why}"

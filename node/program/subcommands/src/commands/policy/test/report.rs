@@ -60,9 +60,9 @@ fn line_of(verdict: &str, [rule, reason, message]: &[&Option<String>; 3], full: 
     if let Some(reason) = reason {
         line = line + "  (" + &shown(reason, TEXT_CHARS) + ")";
     }
-    match message.as_deref().filter(|_| full) {
-        Some(message) => line + "  `" + &shown(message, TEXT_CHARS) + "`",
-        None => line,
+    match message.as_deref() {
+        Some(message) if full => line + "  `" + &shown(message, TEXT_CHARS) + "`",
+        _ => line,
     }
 }
 

@@ -22,12 +22,12 @@ impl<'d> LintedPattern<'d, '_> {
         let is_boundary = |name: &&str| matches!(*name, "\\b" | "\\B");
         let only_boundaries = found.iter().all(is_boundary);
         let message = match (&text, in_require) {
-            _ if found.is_empty() => match self.folded().filter(|_| in_require) {
-                Some(folded) => format!(
+            _ if found.is_empty() => match self.folded() {
+                Some(folded) if in_require => format!(
                     "`(?i)` also matches non-ASCII letters: {} passes",
                     shown(&escaped(&folded))
                 ),
-                None => return,
+                _ => return,
             },
             (Some(text), true) => format!(
                 "{} ASCII only: {} is denied, although other regex engines accept it",

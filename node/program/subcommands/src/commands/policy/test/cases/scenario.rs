@@ -135,7 +135,7 @@ impl<'d> CaseReader<'d> {
             let policy = Arc::new(self.policy(document, PolicyRole::Guardrail)?.0);
             let fits = stage.add_guardrail(&name, Arc::clone(&policy)) == Effect::Done;
             let fault = "there are too many guardrails, or this one's name is too long";
-            self.or_error(fits.then_some(()), document, fault)?;
+            self.require(fits, document, fault)?;
             self.guardrails.push(Guardrail { name, policy });
         }
         Some(())
@@ -189,11 +189,7 @@ impl<'d> CaseReader<'d> {
         document: Value<'d>,
     ) -> Option<Effect> {
         let is_guardrail = self.guardrails.iter().any(|guardrail| guardrail.name == name);
-        self.or_error(
-            (!is_guardrail).then_some(()),
-            document,
-            "a guardrail has this policy's name",
-        )?;
+        self.require(!is_guardrail, document, "a guardrail has this policy's name")?;
         let (policy, file) = self.policy(document, PolicyRole::Tested)?;
         let effect = story.stage.apply(&name, Arc::new(policy));
         story.policies.insert(name, file);
@@ -210,11 +206,7 @@ impl<'d> CaseReader<'d> {
         let added = story.stage.add_grant(&name, &server, &policy, owner.as_deref());
         story.servers.insert(server.into());
         story.grants.insert(name, policy);
-        self.or_error(
-            (added == Effect::Done).then_some(()),
-            grant,
-            "a name in this grant is longer than 128 bytes",
-        )
+        self.require(added == Effect::Done, grant, "a name in this grant is longer than 128 bytes")
     }
 
     fn play(
@@ -363,8 +355,11 @@ impl<'d> CaseReader<'d> {
             }
             ScenarioCallResult::Denied(mut denial) => {
                 request.extend(denial.request.take().map(|(id, _)| id));
-                let policy =
-                    story.grants.get(&grant).filter(|_| guardrail_in(&denial.rule).is_none());
+                let policy = if guardrail_in(&denial.rule).is_none() {
+                    story.grants.get(&grant)
+                } else {
+                    None
+                };
                 let file = policy.and_then(|name| story.policies.get(name)?.as_ref());
                 if let Some(covered) = file.and_then(|file| self.coverage.get_mut(file)) {
                     covered.count_denial(&denial.rule, denial.pointer.as_deref());
