@@ -89,7 +89,7 @@ export class Fixture {
     for (const name of ["support-desk", "billing-bot"]) {
       this.grants[name] = JSON.parse(
         await this.command(
-          `grant create ${name} --server shop --policy refunds --owner pat --output json`,
+          `grant create ${name} --server shop --policy refunds --user pat --output json`,
         ),
       );
     }

@@ -62,7 +62,7 @@ class Node(tollbook_kit.Node):
         self.serve()
         self.run("server", "add", "witness", "--url", Upstream(contextlib.ExitStack(), RULES).url)
         self.apply_policy("free", {"version": "1", "tools": RULES})
-        self.grant = self.create_grant("caller", "witness", "free", "--owner", "ann")
+        self.grant = self.create_grant("caller", "witness", "free", "--user", "ann")
         self.auditor = self.run("role", "add", "carol", "--role", "auditor").strip()
         self.tools = Tools(self.run, self.send, home)
         self.tools.approve(next(self.numbers))

@@ -16,7 +16,7 @@ class Tools:
 
     def __init__(self, run: Callable[..., str], send: Callable[[str, int], str], home: Path):
         self.run, self.send, self.token = run, send, home / "bob.token"
-        self.token.write_text(run("admin", "add", "bob", "--role", "approver"))
+        self.token.write_text(run("role", "add", "bob", "--role", "approver"))
         self.approved: list[int] = []
 
     def approve(self, number: int) -> None:
@@ -24,7 +24,7 @@ class Tools:
         try:
             for one in number, number + 1:
                 request = self.send("asks", one).partition("Request ")[2][:6]
-                give = ["approval", "give", request, "--token-file", self.token, "--output=json"]
+                give = ["approval", "approve", request, "--token-file", self.token, "--output=json"]
                 if self.run(*give, may_fail=True):
                     self.approved.append(one)
             self.send("asks", number)
@@ -35,7 +35,7 @@ class Tools:
         """After the restart: makes each approved call, and asks for the sum and the tools."""
         while self.approved:
             self.send("asks", self.approved.pop())
-        self.owner = json.loads(self.run("owner", "show", "ann", "--output=json"))
+        self.owner = json.loads(self.run("user", "show", "ann", "--output=json"))
         self.listed = json.loads(self.run("server", "tools", "witness", "--output=json"))
         self.requests = json.loads(self.run("approval", "list", "--output=json"))
 

@@ -149,7 +149,7 @@ def run(work, stack):
     check("ts: a bad token gets no session", "failed" in seen[0], seen)
 
     denials = [json.loads(line) for line in node.run(
-        "audit", "search", "--verdict", "deny", "--output", "jsonl").splitlines()]
+        "audit", "search", "--decision", "deny", "--output", "jsonl").splitlines()]
     check("the audit log has all ten denials", len(denials) == 10, denials)
     node.child.terminate()
     check("the gateway stops in good order", node.wait(40) == 0)

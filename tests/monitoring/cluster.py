@@ -51,7 +51,7 @@ class Cluster:
         self.run, self.json = self.nodes[0].run, self.nodes[0].json
         self.run("server", "add", "shop", "--url", server)
         self.nodes[0].apply_policy("shop", POLICY)
-        self.token = self.nodes[0].create_grant("bot", "shop", "shop", "--owner=ann")["token"]
+        self.token = self.nodes[0].create_grant("bot", "shop", "shop", "--user=ann")["token"]
 
     def store(self, name: str, value: str) -> str:
         """Stores a credential, and returns the flag that names it."""

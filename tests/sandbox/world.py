@@ -78,7 +78,7 @@ class Session:
     """A user's session with one server."""
 
     def __init__(self, node: Node, server: str, user: str) -> None:
-        grant = node.create_grant(f"{user}-{server}", server, "all", "--owner", user)
+        grant = node.create_grant(f"{user}-{server}", server, "all", "--user", user)
         self.url = urlsplit(grant["endpoint"])
         self.headers = {
             "Authorization": f"Bearer {grant['token']}",

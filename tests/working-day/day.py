@@ -183,7 +183,7 @@ def main(binary: str, folder: str, script: str, *modes: str) -> None:
             for name, server in SERVERS.items():
                 node.run("server", "add", name, "--stdio", *flags, "--", *server.command.split())
             access = [f"--server={name}=all" for name in SERVERS]
-            grants = [node.json("grant", "create", f"user-{at}", f"--owner=user-{at}", *access) for at in range(USERS)]
+            grants = [node.json("grant", "create", f"user-{at}", f"--user=user-{at}", *access) for at in range(USERS)]
             tokens = [grant["token"] for grant in grants]
             try:
                 print(f"{mode}: {asyncio.run(day(node, tokens, script, reconnects=not flags))}")

@@ -72,7 +72,7 @@ fn play(asked: &Credentials, home: &Path) -> Result<Vec<String>, HarnessError> {
         set(second, home, "key", "next")?;
         let answered_us = now_us();
         std::thread::sleep(Duration::from_secs(asked.seconds / 4));
-        third.command(&["owner", "remove", LEAVES])?;
+        third.command(&["user", "remove", LEAVES])?;
         Ok(answered_us)
     })?;
     let sent = witness.take_keys();
@@ -156,7 +156,7 @@ fn last(pages: &RawRecords, action: &str, name: &str) -> Result<u64, HarnessErro
 
 fn user(node: &Node, name: &str) -> Result<GrantAccess, HarnessError> {
     let create = ["grant", "create", name, "--server", "witness", "--policy", "free"];
-    let made = node.command(&[&create[..], &["--owner", name, "--output", "json"]].concat())?;
+    let made = node.command(&[&create[..], &["--user", name, "--output", "json"]].concat())?;
     let made: Value = serde_json::from_str(&made).unwrap_or_default();
     let text = |key: &str| made.get(key).and_then(Value::as_str).unwrap_or_default();
     Ok(GrantAccess::new(name.to_owned(), text("endpoint"), text("token").to_owned()))

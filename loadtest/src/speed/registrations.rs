@@ -34,7 +34,7 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
     });
     let rules = json!({ "version": "1", "provider": provider, "grants": [] });
     nodes::scratch(&file, &rules.to_string())?;
-    gateway.command(&["sign-in", "apply", &file.to_string_lossy()])?;
+    gateway.command(&["sso", "apply", &file.to_string_lossy()])?;
     std::thread::sleep(SETTLED_AFTER);
     let rows = [growth(&gateway, &sso)?, delay(&gateway, &sso)?];
     gateway.stop_and_verify(&upstream)?;

@@ -42,7 +42,7 @@ pub(super) fn run() -> Result<[Row; 2], HarnessError> {
             let begin = Instant::now();
             let said = gateway.command(&[
                 "policy",
-                "rehearse",
+                "replay",
                 "refunds",
                 &draft.to_string_lossy(),
                 "--output=json",

@@ -209,7 +209,7 @@ def main() -> None:
     os.environ["PATH"] = f"{TOLLBOOK.parent}:{os.environ['PATH']}"
     nodes = start_nodes()
     ports = start_examples(nodes)
-    token = shell(f"tollbook grant create agent --server ts --server py --policy all --owner {USER}")
+    token = shell(f"tollbook grant create agent --server ts --server py --policy all --user {USER}")
     only_the_gateway_is_accepted(nodes[0], ports, token)
     mutual_tls(nodes)
     a_rotation_fails_no_call(nodes, ports, token)

@@ -53,7 +53,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<GrantAccess, HarnessEr
         node.command(&[&["grant"], change].concat())?;
     }
     apply(node)?;
-    let token = node.command(&["admin", "add", "bob", "--role", "approver"])?;
+    let token = node.command(&["role", "add", "bob", "--role", "approver"])?;
     nodes::scratch(&node.dir.with_file_name("bob.token"), &token)?;
     let holder = node.grant("asks", "asks")?;
     let mut caller = calls.at(&node.data);

@@ -20,7 +20,7 @@ fn with_grants() -> Node {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     for (name, owner) in [("mine", "Ann"), ("payroll", "ben")] {
-        node.json(&["grant", "create", name, "--server", "s", "--owner", owner]);
+        node.json(&["grant", "create", name, "--server", "s", "--user", owner]);
     }
     node
 }

@@ -20,7 +20,7 @@ fn three_commands_protect_a_new_server() {
     let printed = fixture.nodes[0].run_with(&["policy", "recommend", "s"], "");
     let file = fixture.file("s.json", &str::from_utf8(&printed.stdout).unwrap());
     assert!(!fixture.run(&format!("policy apply s {file}"), 0).contains("warning"));
-    let agent = fixture.granted("a --server s --policy s --owner ann");
+    let agent = fixture.granted("a --server s --policy s --user ann");
     for (name, wanted) in [
         ("send_mail", "ran"),
         ("delete_mail", "[APPROVAL NEEDED]"),

@@ -181,7 +181,7 @@ pub(crate) fn pose_as_older(backup: &Path) {
 #[test]
 fn no_row_of_a_backup_can_be_dropped_or_changed_and_it_cannot_pose_as_an_older_one() {
     let node = furnished();
-    node.json(&["admin", "add", "mallory", "--role", "approver"]);
+    node.json(&["role", "add", "mallory", "--role", "approver"]);
     let backup = back_up(&node);
     let checked = open_backup(&backup, Some(node.dir.join("trust.policy"))).unwrap();
     assert!(checked.is_state_signed);
@@ -222,7 +222,7 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     let shown: Value = serde_json::from_slice(&done.stdout).unwrap();
     assert_eq!(shown["state_signed"], false, "{shown}");
     assert!(text(&done.stderr).contains("not checked: this backup is from before"));
-    let roles = Node::serve(&space.path().join("new")).json(&["admin", "list"]);
+    let roles = Node::serve(&space.path().join("new")).json(&["role", "list"]);
     let before = read_state(&made).unwrap().state.staff().count();
     assert!(before > 0 && roles.as_array().unwrap().len() == before, "{roles}");
 }

@@ -70,7 +70,7 @@ fn import_moves_a_server_behind_the_gateway_and_undo_restores_it() {
     assert!(shown.contains("mcpServers.issues") && shown.contains("headers.Authorization"));
     assert_eq!(fs::read_to_string(home.file()).unwrap(), home.before);
 
-    let apply = ["--apply", "--owner", "ann"];
+    let apply = ["--yes", "--user", "ann"];
     let applied = home.import(&node, &apply);
     assert_eq!(applied.status.code(), Some(0), "{applied:?}");
     let after = fs::read_to_string(home.file()).unwrap();
@@ -97,7 +97,7 @@ fn import_moves_a_server_behind_the_gateway_and_undo_restores_it() {
     assert!(text(&again.stderr).contains("`--own`"), "{again:?}");
     let own = home.import(&node, &[&apply[..], &["--own"]].concat());
     assert_eq!(own.status.code(), Some(0), "{own:?}");
-    let kept = node.json(&["owner", "show", "ann"]).to_string();
+    let kept = node.json(&["user", "show", "ann"]).to_string();
     assert!(kept.contains("issues-own"), "{kept}");
 
     let forgotten = home.import(&node, &["--forget"]);
@@ -136,7 +136,7 @@ fn an_import_that_leaves_a_secret_behind_is_no_success() {
     let local = format!(r#""local": {{"command": "a", "env": {{"PGPASSWORD": "{SECRET}"}}}}, "#);
     let before = home.before.replacen("\"issues\"", &format!("{local}\"issues\""), 1);
     fs::write(home.file(), before).unwrap();
-    let applied = home.import(&node, &["--apply", "--owner", "ann"]);
+    let applied = home.import(&node, &["--yes", "--user", "ann"]);
     assert_eq!(applied.status.code(), Some(3), "{applied:?}");
     assert!(text(&applied.stderr).contains("still has secrets"), "{applied:?}");
 }
@@ -147,7 +147,7 @@ fn a_secret_in_a_clients_own_backup_is_named_until_the_backup_is_deleted() {
     let backup = home.folder.path().join(".claude/backups/.claude.json.backup.1798372392414");
     fs::create_dir_all(backup.parent().unwrap()).unwrap();
     fs::write(&backup, home.before.replace("} },", "} }")).unwrap();
-    let applied = home.import(&node, &["--apply", "--user", "ann"]);
+    let applied = home.import(&node, &["--yes", "--user", "ann"]);
     let advice = "`tollbook credential set issues.authorization --from -`";
     assert!(text(&applied.stderr).contains(advice), "{applied:?}");
     for output in [applied, home.import(&node, &["--forget"]), home.import(&node, &[])] {
@@ -169,7 +169,7 @@ fn an_import_from_opencode_is_undone_after_the_client_has_rewritten_its_file() {
     fs::write(&file, before.replace("\"url\"", "\"type\": \"remote\", \"url\"")).unwrap();
     let rewritten = || fs::read_to_string(&file).unwrap().replace("// Mine.", "\"starts\": 2,");
     let wanted = rewritten();
-    let applied = home.import(&node, &["--apply", "--user", "ann"]);
+    let applied = home.import(&node, &["--yes", "--user", "ann"]);
     assert_eq!(applied.status.code(), Some(0), "{applied:?}");
     assert!(rewritten().contains("Bearer {env:TOLLBOOK_ISSUES}"));
     fs::write(&file, rewritten()).unwrap();

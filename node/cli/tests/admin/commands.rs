@@ -43,7 +43,7 @@ fn servers_policies_and_grants_are_managed_by_commands() {
     assert_eq!(text(&shown.stdout).trim_end(), wanted.trim_end());
 
     let grant =
-        ["grant", "create", "bot", "--server", "pay", "--policy", "refunds", "--owner", "Pat"];
+        ["grant", "create", "bot", "--server", "pay", "--policy", "refunds", "--user", "Pat"];
     let created = node.run(&grant);
     let token = text(&created.stdout);
     // The token is alone on stdout, and appears nowhere else.
@@ -143,7 +143,7 @@ const REFUSALS: &[(&[&str], i32, &str)] = &[
     (&["grant", "create", "h", "--server", "nope"], 6, "TB-ADMIN-SERVER-UNKNOWN"),
     (&["grant", "create", "h", "--server", "s", "--policy", "nope"], 6, "TB-ADMIN-POLICY-UNKNOWN"),
     (&["grant", "create", "h", "--server", "s", "--expires", "0s"], 2, "TB-ADMIN-EXPIRES"),
-    (&["grant", "create", "h", "--server", "s", "--owner", "a\nb"], 2, "TB-ADMIN-OWNER"),
+    (&["grant", "create", "h", "--server", "s", "--user", "a\nb"], 2, "TB-ADMIN-OWNER"),
     (&["grant", "create", "h h", "--server", "s"], 2, "TB-ADMIN-NAME"),
     (&["grant", "show", "nope"], 6, "TB-ADMIN-GRANT-UNKNOWN"),
     (&["grant", "revoke", "../servers/s"], 6, "TB-ADMIN-GRANT-UNKNOWN"),

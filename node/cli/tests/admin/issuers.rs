@@ -351,7 +351,7 @@ fn a_workload_never_gets_the_credentials_of_its_grants_owner() {
     let fixture = &workload.fixture;
     fixture.run("credential set key --user ann --from env:PATH", 0);
     fixture.run("server set s --header X-Key:own:key", 0);
-    let own = fixture.granted("own --server s --policy open --owner ann");
+    let own = fixture.granted("own --server s --policy open --user ann");
     assert_has(&own.call("x", &json!({})), "\"ran\"");
     assert_has(&workload.call(&workload.jwt(1)).body, "missing a credential");
     let said = fixture.run("grant create more --server s --issuer ci", 2);

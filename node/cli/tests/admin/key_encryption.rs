@@ -71,7 +71,7 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
     let (node, server) = (Node::start(), server());
     let grant = furnish(&node, &server);
     assert!(set(&node, &["key"], "the-one-that-works").status.success());
-    assert!(set(&node, &["key", "--owner", "ann"], "anns").status.success());
+    assert!(set(&node, &["key", "--user", "ann"], "anns").status.success());
     let space = TempDir::new().unwrap();
     let at = |name: &str| space.path().join(name);
     let recovery = node.run(&["seal", "recovery-key"]).stdout;
@@ -106,7 +106,7 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
         let heard = server.heard().into_iter().skip(before);
         let heard: String = heard.map(|request| request.head).collect();
         assert!(heard.contains("Bearer the-one-that-works"), "{heard}");
-        let owner = node.json(&["owner", "show", "ann"]);
+        let owner = node.json(&["user", "show", "ann"]);
         assert_eq!(owner["credentials"][0]["name"], "key");
     }
 }
@@ -115,7 +115,7 @@ fn credentials_are_restored_by_either_key_and_named_without_one() {
 fn each_administrator_who_gets_the_recovery_key_is_on_record_without_confirming_it() {
     let node = Node::start();
     assert!(set(&node, &["key"], "a-value").status.success());
-    let token = node.run(&["admin", "add", "alice", "--role", "administrator"]);
+    let token = node.run(&["role", "add", "alice", "--role", "administrator"]);
     let token = String::from_utf8(token.stdout).unwrap();
     for _ in 0..2 {
         let (status, _, body) = node.send(format!(

@@ -28,7 +28,7 @@ fn fixture(nodes: usize, settings: &str) -> ClusterFixture {
 /// An agent with both servers, whose grant is named like its user.
 fn agent_of(fixture: &ClusterFixture, user: &str) -> Agent {
     let servers = "--server bank --server wiki";
-    fixture.granted(&format!("{user} {servers} --policy open --owner {user} --unlisted"))
+    fixture.granted(&format!("{user} {servers} --policy open --user {user} --unlisted"))
 }
 
 /// Places a lock, and returns its ID.
@@ -125,7 +125,7 @@ fn an_agent_that_loops_on_a_locked_tool_adds_few_records_and_keeps_its_other_too
 fn a_lock_that_would_stop_nothing_is_refused_with_advice() {
     let fixture = fixture(1, "");
     agent_of(&fixture, "anna").list();
-    fixture.granted("bot --server wiki --policy open --owner bob");
+    fixture.granted("bot --server wiki --policy open --user bob");
     for (words, advice) in [
         ("--reason r", "--all"),
         ("--all", "--reason"),

@@ -273,13 +273,13 @@ fn ca_rotation_needs_no_restart_and_survives_one() {
     assert!(join("second", &token()).status.success());
     let early = token();
     // An unresponsive node would be locked out, so the rotation is rejected.
-    let refused = node.run(&["cluster", "renew-authority"]);
+    let refused = node.run(&["cluster", "rotate-ca"]);
     let said = text(&refused.stderr);
     assert!(said.contains("error[TB-CLUSTER-AUTHORITY]: "), "{said}");
     assert!(said.contains("node `second` is not responding"), "{said}");
     let second = Node::serve(&node.dir.with_file_name("second"));
     let before = fs::read(node.dir.join("keys/ca.pem")).unwrap();
-    let renewed = node.json(&["cluster", "renew-authority"]);
+    let renewed = node.json(&["cluster", "rotate-ca"]);
     assert_eq!(renewed["nodes"], 2, "{renewed}");
     for dir in [&node.dir, &second.dir] {
         let now = fs::read(dir.join("keys/ca.pem")).unwrap();

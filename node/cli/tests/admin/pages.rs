@@ -24,7 +24,7 @@ fn the_pages_of_a_list_have_each_of_its_items_once() {
     for user in ["Bob", "cy", "Di"] {
         agent.call("a", &json!({"to": user}));
         let name = user.to_lowercase();
-        fixture.run(&format!("grant create {name} --server s --owner {user}"), 0);
+        fixture.run(&format!("grant create {name} --server s --user {user}"), 0);
         fixture.run(&format!("lock add --grant {name} --reason r"), 0);
         fixture.user(&format!("{user}-reader"), "reader");
         let route = format!("PUT credentials/{name}?owner={name}");
@@ -72,7 +72,7 @@ fn a_full_counter_of_any_scope_needs_attention() {
         ("b", "policy", 1, ""),
         ("c", "server", 1, ""),
         ("d", "owner", 1, ""),
-        ("e", "owner", 1, "--owner Eve"),
+        ("e", "owner", 1, "--user Eve"),
         ("f", "grant", 9, "--expires 1d"),
         ("g", "grant", 9, ""),
     ];

@@ -36,7 +36,7 @@ fn marking_agent(fixture: &ClusterFixture) -> Agent {
         },
     });
     fixture.run(&format!("policy apply s {}", fixture.file("s.json", &policy)), 0);
-    fixture.granted("s --server s --policy s --owner ann")
+    fixture.granted("s --server s --policy s --user ann")
 }
 
 fn tools() -> [Value; 1] {
@@ -64,7 +64,7 @@ fn a_repeat_needs_approval_from_someone_who_has_not_changed_the_payee() {
     let fixture = ClusterFixture::of(1, "");
     fixture.server("s", &tools());
     let (ann, bob) =
-        (marking_agent(&fixture), fixture.granted("b --server s --policy s --owner bob"));
+        (marking_agent(&fixture), fixture.granted("b --server s --policy s --user bob"));
     let [by_bob, by_cat] = ["bob", "cat"].map(|name| fixture.user(name, "approver").1);
     assert_has(&pay(&ann, &json!(10)), "ran");
     let id = request_in(&pay(&ann, &json!("10.00")));
@@ -78,7 +78,7 @@ fn a_repeat_needs_approval_from_someone_who_has_not_changed_the_payee() {
         &fixture.run("audit erase --user ann --since 2020-01-01 --until 2100-01-01", 0),
         "marks are kept",
     );
-    request_in(&pay(&fixture.granted("d --server s --policy s --owner dan"), &json!(10)));
+    request_in(&pay(&fixture.granted("d --server s --policy s --user dan"), &json!(10)));
 }
 
 #[test]

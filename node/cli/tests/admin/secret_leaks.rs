@@ -15,7 +15,7 @@ use crate::secrets::hits;
 const KEPT: [(&str, &[&str], &str); 5] = [
     ("header", &[], "f0Rm\"er/8Hq2+zzLk41w"),
     ("header", &[], "hE4d\"er/Xw92+pqBn73d"),
-    ("own", &["--owner", "ann"], "0wN/ann+Tg61\"vvRc85m"),
+    ("own", &["--user", "ann"], "0wN/ann+Tg61\"vvRc85m"),
     ("address", &[], "aDr/3ss&Jy07=ddMx29s"),
     ("variable", &[], "vAr/1ab+Uo54\"ssKe16f"),
 ];
@@ -92,9 +92,9 @@ fn no_secret_appears_in_any_file_or_output() {
     node.json(&["seal", "rotate"]);
     node.json(&["credential", "list"]);
     node.json(&["server", "list"]);
-    node.json(&["owner", "show", "ann"]);
+    node.json(&["user", "show", "ann"]);
     node.write_all();
-    node.json(&["owner", "remove", "ann"]);
+    node.json(&["user", "remove", "ann"]);
     eventually(|| (!hits(&archive, &["crashing".to_owned()]).is_empty()).then_some(()));
     node.kill();
 
@@ -127,7 +127,7 @@ fn call_servers(node: &Node) {
             "--server",
             server,
             "--policy=p",
-            "--owner=ann",
+            "--user=ann",
         ]);
         let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
         for _ in 0..6 {

@@ -25,7 +25,7 @@ fn furnish(fixture: &ClusterFixture, team: Option<&str>, name: &str, owner: &str
         fixture.run(&format!("team add {team}"), 0);
         fixture.run(&format!("team move --to {team} --server {name} --policy {name} --yes"), 0);
     }
-    fixture.granted(&format!("{name} --server {name} --policy {name} --owner {owner}"))
+    fixture.granted(&format!("{name} --server {name} --policy {name} --user {owner}"))
 }
 
 fn ran(agent: &Agent) -> bool {
@@ -71,7 +71,7 @@ fn a_teams_counters_locks_and_revocations_reach_only_its_own_servers() {
         .map(|(team, name)| furnish(&fixture, Some(team), name, "ann"));
     assert_eq!([&red, &red, &red, &blue].map(ran), [true, true, false, true]);
     let (_, tina) = fixture.user("tina", "administrator@red");
-    let both = fixture.granted("both --server red.s=red.s --server blue.s=blue.s --owner bob");
+    let both = fixture.granted("both --server red.s=red.s --server blue.s=blue.s --user bob");
     let endpoint = |name| fixture.json(&format!("grant show {name}"))["endpoint"].to_string();
     let path = |name| {
         format!("mcp/{}", endpoint(name).trim_end_matches('"').split_once("/mcp/").unwrap().1)

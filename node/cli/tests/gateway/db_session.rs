@@ -69,6 +69,6 @@ impl DbSession {
 
 pub(crate) fn grant(node: &Node, user: &str) -> String {
     let made =
-        node.json(&["grant", "create", user, "--owner", user, "--server=db", "--policy=all"]);
+        node.json(&["grant", "create", user, "--user", user, "--server=db", "--policy=all"]);
     made["token"].as_str().unwrap().to_owned()
 }

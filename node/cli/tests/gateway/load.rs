@@ -138,7 +138,7 @@ fn a_gateway_is_compared_with_its_server_and_the_token_is_never_shown() {
         "run",
         "--direct",
         &dev.sample,
-        "--gate",
+        "--gateway",
         &dev.endpoint,
         "--token-file",
         &at("token"),
@@ -301,7 +301,7 @@ fn invalid_arguments_are_rejected() {
         &[url, "--report", "run.pdf"],
         &[url, "--token-file", &admin],
         &[url, "--direct", url],
-        &["--gate", url],
+        &["--gateway", url],
         &[],
     ] {
         refused(more, 2, "TB-USAGE");

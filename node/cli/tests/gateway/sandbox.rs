@@ -73,7 +73,7 @@ impl Site {
 
     fn store_personal_keys(&self) {
         for user in ["ann", "ben"] {
-            let set = ["credential", "set", "key", "--owner", user, "--from", "env:VALUE"];
+            let set = ["credential", "set", "key", "--user", user, "--from", "env:VALUE"];
             let output = self.node.run_with(&set, "0123456789abcdef");
             assert_eq!(code(&output), 0, "{output:?}");
         }
@@ -81,7 +81,7 @@ impl Site {
 
     fn shell(&self, server: &str, user: &str) -> Shell {
         let name = format!("{user}-{server}");
-        let flags = ["--server", server, "--policy", "all", "--owner", user];
+        let flags = ["--server", server, "--policy", "all", "--user", user];
         let grant = self.node.json(&[&["grant", "create", &name], &flags[..]].concat());
         let mut shell = Shell {
             endpoint: grant["endpoint"].as_str().unwrap().to_owned(),

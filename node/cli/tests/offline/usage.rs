@@ -94,7 +94,7 @@ const WRONG: &[(&[&str], i32, &str)] = &[
     (&["policy", "eval", "--policy", "/nowhere.json", "--call", "-"], 1, "error[TB-FILE-READ]"),
     (&["audit", "verify"], 2, "error[TB-USAGE]"),
     (&["audit", "prove", "/nowhere"], 2, "error[TB-USAGE]"),
-    (&["audit", "search", "--verdict", "maybe", "--dir", "/x"], 2, "possible values: allow, deny"),
+    (&["audit", "search", "--decision", "maybe", "--dir", "/x"], 2, "possible values: allow, deny"),
     (&["audit", "tail", "--lines", "-1", "--dir", "/x"], 2, "error[TB-USAGE]"),
 ];
 

@@ -46,7 +46,7 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
     rules["limits"] = json!([{"counter": "c", "scope": "grant", "window": "month", "max": 1500}]);
     rules["limits"][0]["increment_from"] = "args.n".into();
     let (file, calls) = (draft(&fixture, &rules), fixture.file("calls", &calls));
-    let found = fixture.json(&format!("policy rehearse s {file}"));
+    let found = fixture.json(&format!("policy replay s {file}"));
     let evaluated = fixture.nodes[0]
         .run_with(&["policy", "eval", "--policy", &file, "--call", &calls, "--jsonl"], "");
     let evaluated: Vec<_> = str::from_utf8(&evaluated.stdout)
@@ -65,7 +65,7 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
     assert_has(&found.to_string(), "/limits/c");
     fixture.nodes[2].kill();
     let said = fixture
-        .run(&format!("policy rehearse s {}", draft(&fixture, &denies("args.n", "gt", 0))), 0);
+        .run(&format!("policy replay s {}", draft(&fixture, &denies("args.n", "gt", 0))), 0);
     assert!(!said.contains("node 3"), "{said}");
     assert_eq!(run_replay(&fixture, &denies("args.n", "gt", 0))[2], 0);
 }

@@ -111,12 +111,12 @@ fn a_change_of_a_grant_shows_its_owner_and_the_rules_that_it_gets() {
         fixture.server(name, &[json!([])]);
         fixture.apply(name, &json!({"pay": up_to(amount)}));
     }
-    fixture.granted("g --server s --policy s --owner ann");
-    fixture.granted("both --server s --policy s --owner ann");
+    fixture.granted("g --server s --policy s --user ann");
+    fixture.granted("both --server s --policy s --user ann");
     fixture.run("grant add-server both t --policy t", 0);
     require_approval(&fixture);
     for (command, wanted) in [
-        ("create h --server s --policy u --owner ann", "7000003"),
+        ("create h --server s --policy u --user ann", "7000003"),
         ("set g --policy u", "7000001` becomes `args.amount lte 7000003"),
         ("set both --server t --policy u", "7000003"),
         ("add-server g u --policy u", "7000003"),

@@ -71,7 +71,7 @@ fn a_session_has_the_role_of_its_token_and_ends_with_it() {
     assert_eq!(first.ask("POST session/links", "").status(), 401);
     first.ask("DELETE session", "");
     assert_has(&first.ask("GET me", "").body, "session has ended");
-    fixture.run("admin remove bob", 0);
+    fixture.run("role remove bob", 0);
     fixture.user("bob", "administrator");
     assert_has(&second.ask("GET me", "").body, "role was removed");
     fixture.server("s", &[json!([])]);
@@ -107,7 +107,7 @@ fn a_link_gives_one_grant_its_token_and_key_and_nothing_else() {
     let mut fixture = ClusterFixture::of(1, "\n[people]\nlisten = \"127.0.0.1:0\"\n");
     let server = fixture.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
     let mut agent = fixture.agent("s", &json!({"a": {}}));
-    let made = fixture.json("grant create g --server s --policy s --owner ann --collect");
+    let made = fixture.json("grant create g --server s --policy s --user ann --collect");
     assert!(made["token"].is_null());
     let (mut tab, id) = (Tab::of(&made["link"]), made["id"].as_str().unwrap());
     tab.sign_in();

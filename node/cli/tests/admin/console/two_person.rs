@@ -23,7 +23,7 @@ fn users_cannot_approve_their_own_changes() {
     let fixture = ClusterFixture::of(3, "");
     let users = [("ann", "administrator"), ("bob", "approver")]
         .map(|(name, role)| (name, fixture.user(name, role)));
-    fixture.run("policy second-person always", 0);
+    fixture.run("two-person always", 0);
     for (author, verb, most) in [(0, "apply", 1), (0, "propose", 2), (1, "propose", 3)] {
         let ((name, (token, own)), (other, (_, others))) = (&users[author], &users[1 - author]);
         let id = change(&fixture, &format!("{verb} {own} p"), &up_to(most), 75);
@@ -33,15 +33,15 @@ fn users_cannot_approve_their_own_changes() {
                 "TB-ADMIN-NOT-YOURS",
             );
         }
-        fixture.run(&format!("approval give {id}"), 5);
+        fixture.run(&format!("approval approve {id}"), 5);
         assert_has(&fixture.run(&format!("approval show {id} {others}"), 0), "loosens");
         assert_eq!(fixture.last("admin")["action"], "change_ask");
-        fixture.run(&format!("approval give {id} {others}"), 0);
+        fixture.run(&format!("approval approve {id} {others}"), 0);
         let (records, policy) = (fixture.records("admin"), fixture.json("policy show p"));
         let [put, approval] = records.last_chunk().unwrap();
         assert_eq!([&put["actor"], &approval["actor"]], [*name, *other]);
         assert_eq!((&approval["after"], &policy["revision"]), (&policy["digest"], &json!(most)));
-        fixture.run(&format!("approval give {id} {others}"), 6);
+        fixture.run(&format!("approval approve {id} {others}"), 6);
     }
 }
 
@@ -50,9 +50,9 @@ fn only_a_stricter_policy_is_applied_without_approval() {
     let fixture = ClusterFixture::of(1, "");
     change(&fixture, "apply p", &up_to(100), 0);
     let (_, bob) = fixture.user("bob", "approver");
-    assert_has(&fixture.run("policy second-person loosens", 6), "two approvers");
+    assert_has(&fixture.run("two-person loosens", 6), "two approvers");
     fixture.user("eve", "approver");
-    fixture.run("policy second-person loosens", 0);
+    fixture.run("two-person loosens", 0);
     change(&fixture, "apply p", &up_to(100), 0);
     change(&fixture, "apply new", &up_to(1), 75);
     for (key, value) in [("default", json!("allow")), ("audit", json!({"clear": ["args.n"]}))] {
@@ -63,7 +63,7 @@ fn only_a_stricter_policy_is_applied_without_approval() {
     let id = change(&fixture, "apply p", &up_to(200), 75);
     assert_eq!(change(&fixture, "apply p", &up_to(200), 75), id);
     change(&fixture, "apply p", &up_to(50), 0);
-    assert_has(&fixture.run(&format!("approval give {id} {bob}"), 6), "TB-ADMIN-REQUEST-VOID");
+    assert_has(&fixture.run(&format!("approval approve {id} {bob}"), 6), "TB-ADMIN-REQUEST-VOID");
     assert_has(&fixture.api(0, &fixture.token(), "GET policies/p/revisions/1", "").body, ":100");
 }
 
@@ -71,20 +71,20 @@ fn only_a_stricter_policy_is_applied_without_approval() {
 fn relaxing_two_person_approval_needs_approval_or_break_glass() {
     let mut fixture = ClusterFixture::of(1, "");
     let [(_, ann), (_, bob)] = ["ann", "bob"].map(|name| fixture.user(name, "administrator"));
-    fixture.run("policy second-person always", 0);
-    assert_has(&fixture.run("admin remove Bob", 6), "two approvers");
+    fixture.run("two-person always", 0);
+    assert_has(&fixture.run("role remove Bob", 6), "two approvers");
     let id: String =
-        fixture.run(&format!("policy second-person never {ann}"), 75).chars().take(10).collect();
+        fixture.run(&format!("two-person never {ann}"), 75).chars().take(10).collect();
     fixture.nodes[0].kill();
     fixture.nodes[0].restart();
-    fixture.run(&format!("approval give {id} {ann}"), 5);
-    fixture.run(&format!("approval give {id} {bob}"), 0);
-    assert_eq!(fixture.json("policy second-person")["setting"], "never");
+    fixture.run(&format!("approval approve {id} {ann}"), 5);
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
+    assert_eq!(fixture.json("two-person")["setting"], "never");
     assert_has(&fixture.run("two-person loosens", 0), "now means `everything`");
-    fixture.run("owner remove bob", 0);
-    fixture.run(&format!("policy second-person never --break-glass gone {ann}"), 5);
+    fixture.run("user remove bob", 0);
+    fixture.run(&format!("two-person never --break-glass gone {ann}"), 5);
     assert_has(&fixture.metrics(), "break_glass_timestamp_seconds 0");
-    fixture.run("policy second-person never --break-glass gone", 0);
+    fixture.run("two-person never --break-glass gone", 0);
     assert!(!fixture.metrics().contains("break_glass_timestamp_seconds 0"));
     assert!(
         fixture

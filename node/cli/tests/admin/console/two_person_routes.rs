@@ -126,7 +126,7 @@ fn try_every_route(choose_token: fn(&ClusterFixture, String) -> String) {
     fixture.run("user remove gone", 0);
     let url = mock::serve(|_| mock::response(200, "", ""));
     fixture.run(&format!("destination add d --type http --url {url} --credential c"), 0);
-    fixture.run("audit hold add h --from 2001-01-01 --to 2001-01-02 --reason r", 0);
+    fixture.run("audit hold add h --since 2001-01-01 --until 2001-01-02 --reason r", 0);
     let (_, token) = make_strict(&fixture);
     assert_has(&submit(&fixture, "credential remove c").0, "two-person approval");
     let [url, hash, made] =

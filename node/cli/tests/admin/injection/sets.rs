@@ -30,7 +30,7 @@ fn fixture(nodes: usize) -> (ClusterFixture, Agent) {
         },
     });
     fixture.run(&format!("policy apply mail {}", fixture.file("mail.json", &policy)), 0);
-    let agent = fixture.granted("ann --server mail --policy mail --owner ann");
+    let agent = fixture.granted("ann --server mail --policy mail --user ann");
     (fixture, agent)
 }
 
@@ -269,7 +269,7 @@ fn values_follow_a_renamed_user_and_end_with_a_removed_one() {
     fixture.run(&format!("set add contacts {BEN} --user ann"), 0);
     fixture.run("user rename ann anne", 0);
     assert_eq!(values(&fixture, "contacts --user anne"), [BEN]);
-    let namesake = fixture.granted("new --server mail --policy mail --owner ann");
+    let namesake = fixture.granted("new --server mail --policy mail --user ann");
     assert!(sends(&agent, BEN) && !sends(&namesake, BEN));
     fixture.run("user remove anne", 0);
     assert_eq!(fixture.json("set list --user anne")["sets"], json!([]));

@@ -279,7 +279,7 @@ pub(super) fn with_sso(rule: &Value, is_modern: bool) -> (SsoFixture, String) {
     fixture.admin(&["server", "add", "s", "--url", &url]);
     let policy = json!({"version": "1", "default": "allow", "tools": {"a": {"deny_if": [rule]}}});
     fixture.admin(&["policy", "apply", "s", &fixture.file(&policy)]);
-    let grant = fixture.admin(&["grant", "create", "g", "--server=s", "--policy=s", "--owner=ann"]);
+    let grant = fixture.admin(&["grant", "create", "g", "--server=s", "--policy=s", "--user=ann"]);
     (fixture, word(&grant["token"]).into())
 }
 

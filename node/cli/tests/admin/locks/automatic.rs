@@ -22,7 +22,7 @@ fn a_listed_tool_locks_all_grants_of_its_user() {
     let fixture = fixture(1, "");
     apply(&fixture, &locking(&json!({"tools": ["decoy"], "lock": "user", "for": "1h"})), "");
     let [ann, bob] = ["ann", "bob"].map(|user| agent_of(&fixture, user));
-    let second = fixture.granted("second --server bank --policy open --owner ann");
+    let second = fixture.granted("second --server bank --policy open --user ann");
     assert_has(&call_at(0, &ann, "wiki", "decoy"), LOCKED);
     assert_eq!([&ann, &second, &bob].map(runs), [false, false, true]);
     let lock = &fixture.json("lock list")[0];

@@ -35,7 +35,7 @@ fn slow_server(fixture: &ClusterFixture) -> (MockUpstream, Agent) {
         }
     });
     fixture.run(&format!("server add slow --url {}", server.url()), 0);
-    (server, fixture.granted("g --server slow --policy open --owner ann"))
+    (server, fixture.granted("g --server slow --policy open --user ann"))
 }
 
 fn heard(server: &MockUpstream, part: &str) -> usize {

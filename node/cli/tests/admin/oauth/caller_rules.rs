@@ -54,7 +54,7 @@ fn a_decision_follows_the_caller_and_is_repeated_offline_until_its_claims_are_er
 
     let report = fixture.recheck("before");
     assert_eq!(report["calls"]["confirmed"], 2, "{report}");
-    fixture.admin(&["audit", "erase", "--user", "ann", "--from", "2020-01-01"]);
+    fixture.admin(&["audit", "erase", "--user", "ann", "--since", "2020-01-01"]);
     let report = fixture.recheck("after");
     assert_eq!(report["calls"]["confirmed"], 0, "{report}");
     assert_eq!(report["excluded"][0]["reason"], "claims_erased", "{report}");

@@ -93,7 +93,7 @@ impl SsoFixture {
     }
 
     pub(crate) fn apply(&self, changes: &Value) {
-        self.admin(&["sign-in", "apply", &self.file(&self.rules(changes))]);
+        self.admin(&["sso", "apply", &self.file(&self.rules(changes))]);
     }
 
     /// The URL of `path` at the next node, round-robin.
@@ -169,7 +169,7 @@ impl SsoFixture {
     /// Adds a server and returns a grant for it with a static token.
     pub(crate) fn add(&self, name: &str, url: &str, more: &[&str]) -> Value {
         self.admin(&[&["server", "add", name, "--url", url], more].concat());
-        self.admin(&["grant", "create", name, "--server", name, "--policy=all", "--owner=sam"])
+        self.admin(&["grant", "create", name, "--server", name, "--policy=all", "--user=sam"])
     }
 
     /// The grant's endpoint at the given node.

@@ -103,16 +103,16 @@ fn invalid_rules_change_nothing_and_valid_ones_load_from_utf16() {
     let fixture = SsoFixture::start(1, "");
     for case in cases("rules") {
         let file = fixture.file(&fixture.rules(&case[0]));
-        refused(&fixture.nodes[0].run_with(&["sign-in", "apply", &file], ""), word(&case[1]));
+        refused(&fixture.nodes[0].run_with(&["sso", "apply", &file], ""), word(&case[1]));
     }
     let (file, saved) =
         (fixture.file(&Value::Null), format!("\u{feff}{:#}\r\n", fixture.rules(&json!({}))));
     fs::write(&file, saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
-    assert_eq!(fixture.admin(&["sign-in", "apply", &file])["revision"], 1);
-    refused(&Node::start().run(&["sign-in", "apply", &file]), "`sso.listen`");
+    assert_eq!(fixture.admin(&["sso", "apply", &file])["revision"], 1);
+    refused(&Node::start().run(&["sso", "apply", &file]), "`sso.listen`");
     for (group, exit, line) in [("staff", 0, "/grants/0"), ("Staff", 3, "-")] {
         let tried = tollbook()
-            .args(["sign-in", "test", &file, "--owner=ann", "--group", group])
+            .args(["sso", "test", &file, "--user=ann", "--group", group])
             .output()
             .unwrap();
         assert!(

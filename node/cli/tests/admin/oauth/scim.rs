@@ -80,7 +80,7 @@ impl ScimFixture {
     }
 
     fn grant_for_sam(&self) -> Value {
-        let words = ["grant", "create", "own", "--server=shop", "--policy=all", "--owner=sam"];
+        let words = ["grant", "create", "own", "--server=shop", "--policy=all", "--user=sam"];
         self.sso.admin(&words)
     }
 

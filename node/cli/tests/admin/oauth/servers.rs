@@ -153,8 +153,8 @@ fn with_each_owner_a_server_sees_only_the_callers_account() {
     }
     fixture.call_by(&of_sam);
     assert_eq!(issuer.state().ran, ["bob", "ann", "ann", "sam"]);
-    assert_eq!(fixture.admin(&["owner", "show", "bob"])["account"]["connected"], json!(["s"]));
-    fixture.admin(&["owner", "remove", "bob"]);
+    assert_eq!(fixture.admin(&["user", "show", "bob"])["account"]["connected"], json!(["s"]));
+    fixture.admin(&["user", "remove", "bob"]);
     assert_eq!(issuer.state().refresh.len(), 2);
     assert_eq!(fixture.admin(&["server", "disconnect-oauth", "s"])["deleted"], 2);
     fixture.finish(&[issuer]);

@@ -49,7 +49,7 @@ fn each_known_client_signs_in_with_another_node_at_each_step_and_all_share_one_g
         }
     }
     let (grants, sign_ins) =
-        (fixture.admin(&["grant", "list"]), fixture.admin(&["sign-in", "list", "--owner=ann"]));
+        (fixture.admin(&["grant", "list"]), fixture.admin(&["sso", "list", "--user=ann"]));
     assert_eq!(grants.as_array().unwrap().len(), 1);
     assert_eq!(grants[0]["name"], format!("shop-{}", word(&grants[0]["id"])));
     let intent = fixture.records("intent").remove(0);
@@ -108,11 +108,11 @@ fn a_sign_in_ends_by_a_second_use_by_its_client_and_by_an_administrator() {
         let back = fixture.authorize("ann", "shop");
         let tokens = fixture.redeem(&back, &json!({}));
         assert_eq!(fixture.call("shop", &tokens).status(), 200);
-        let id = &fixture.admin(&["sign-in", "list"])[0]["id"];
+        let id = &fixture.admin(&["sso", "list"])[0]["id"];
         match way {
             "code" => fixture.redeem(&back, &json!({})),
             "client" => fixture.post("/revoke", &json!({ "token": tokens["access_token"] })),
-            "administrator" => fixture.admin(&["sign-in", "end", word(id)]),
+            "administrator" => fixture.admin(&["sso", "end", word(id)]),
             _ => {
                 fixture.refresh(&tokens);
                 sleep(Duration::from_millis(2));
@@ -175,9 +175,9 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
     let is_out =
         |fixture: &SsoFixture, user| fixture.authorize(user, "shop")["error"] == "access_denied";
     let [ann, bob, _] = ["ann", "bob", "eve"].map(|user| fixture.sign_in(user, "shop"));
-    let grant = &fixture.admin(&["owner", "show", "bob"])["grants"][0];
+    let grant = &fixture.admin(&["user", "show", "bob"])["grants"][0];
     fixture.admin(&["grant", "revoke", word(&grant["id"])]);
-    assert_eq!(fixture.admin(&["owner", "remove", "ann"])["not_revoked"], json!({}));
+    assert_eq!(fixture.admin(&["user", "remove", "ann"])["not_revoked"], json!({}));
     assert!(fixture.provider.state().refresh.values().all(|(user, _)| user != "ann"));
     assert_eq!([&ann, &bob].map(|tokens| fixture.call("shop", tokens).status()), [401, 401]);
     assert!(is_out(&fixture, "ann") && is_out(&fixture, "bob"));
@@ -206,10 +206,10 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
     assert!(is_out(&fixture, "ann") && is_out(&fixture, "bob"));
     fixture.provider.state().habits = json!({ "claims": { "sub": "another-account" } });
     assert!(is_out(&fixture, "eve") && is_out(&fixture, "ann"));
-    fixture.admin(&["owner", "allow", "ann"]);
+    fixture.admin(&["user", "allow", "ann"]);
     fixture.sign_in("ann", "shop");
     fixture.provider.state().habits = json!({});
-    fixture.admin(&["owner", "allow", "bob"]);
+    fixture.admin(&["user", "allow", "bob"]);
     for user in ["bob", "eve"] {
         assert_eq!(fixture.call("shop", &fixture.sign_in(user, "shop")).status(), 200);
     }

@@ -161,7 +161,7 @@ fn the_identity_provider_has_a_ca_of_its_own() {
     let provider =
         json!({"issuer": issuer, "client_id": "c", "owner": "email", "networks": ["127.0.0.0/8"]});
     let rules = json!({"version": "1", "provider": provider, "grants": []});
-    let apply = format!("sign-in apply {}", node.write("rules.json", rules.to_string()));
+    let apply = format!("sso apply {}", node.write("rules.json", rules.to_string()));
     let sso = "[people]\nlisten = \"127.0.0.1:0\"\n";
     node.configure(&format!("{sso}[upstream]\nca_file = {ca_file:?}\n"));
     node.start();

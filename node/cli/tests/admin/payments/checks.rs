@@ -68,7 +68,7 @@ fn only_an_allow_lets_a_call_pass_and_a_failure_neither_asks_nor_locks() {
         "tools": {"pay": {"deny_if": [{"refused_by": refused_by(), "ask": "1h"}, local]}},
     });
     fixture.run(&format!("policy apply s {}", fixture.file("s.json", &policy)), 0);
-    let agent = fixture.granted("s --server s --policy s --owner ann");
+    let agent = fixture.granted("s --server s --policy s --user ann");
     assert_has(&agent.call("pay", &to("local")), "POLICY DENIED");
     for name in ["slow", "redirect", "huge", "undefined", &"x".repeat(1024)] {
         assert_has(&agent.call("pay", &to(name)), "A required check gave no answer");

@@ -29,7 +29,7 @@ fn a_guardrail_denies_hides_and_filters_where_it_is_attached() {
         "deny_if": [{"conditions": above(10), "on_deny": "Too much."}],
         "results": [{"find": "regex", "value": "pin [0-9]+", "do": "redact"}],
     });
-    attach(&fixture, "cap", json!({"hide": ["wipe"], "tools": {"pay": rules}}), "--servers s");
+    attach(&fixture, "cap", json!({"hide": ["wipe"], "tools": {"pay": rules}}), "--server s");
     assert_has(&agent.call("pay", &json!({"amount": 11})), "Too much.");
     let denied = fixture.last("intent");
     assert_has(denied["rule"].as_str().unwrap(), "/guardrails/cap/tools/pay/deny_if");

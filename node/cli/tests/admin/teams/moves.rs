@@ -116,7 +116,7 @@ fn a_teams_lock_moves_with_its_server_and_a_removal_names_what_ends() {
     assert_has(&fixture.run(&format!("lock list {blue}"), 0), id);
     assert_has(&fixture.run(&format!("audit changes {red}"), 0), "team_move");
     fixture.apply("cap", &json!({}));
-    fixture.run("guardrail attach cap --servers red.s", 0);
+    fixture.run("guardrail attach cap --server red.s", 0);
     fixture.run("grant revoke red.s", 0);
     let (_, request) = submit(&fixture, &format!("server remove red.s {blue}"));
     fixture.run("lock add --server red.s --reason later", 0);

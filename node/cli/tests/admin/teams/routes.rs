@@ -215,7 +215,7 @@ fn no_role_of_a_team_sees_or_changes_anything_else() {
     let foreign = [(None, "hush"), (Some("blue"), "blue.hush")]
         .map(|(team, name)| foreign_objects(&fixture, team, name));
     fixture.apply("hushed", &json!({}));
-    fixture.run("guardrail attach hushed --teams blue --servers hush", 0);
+    fixture.run("guardrail attach hushed --teams blue --server hush", 0);
     let tokens = ["administrator", "approver", "auditor", "reader"]
         .map(|role| fixture.user(role, &format!("{role}@red")).0);
     let before = foreign_state(&fixture);

@@ -20,7 +20,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert_has(&fixture.metrics(), "tollbook_approvals_waiting 1");
     assert_has(&fixture.run(&format!("approval list {eve}"), 0), "waiting");
     assert_has(&fixture.run(&format!("approval show {id} {bob}"), 0), r#"{"to":"x<U+202E>y"}"#);
-    let give = |who: &str, code| fixture.run(&format!("approval give {id} {who}"), code);
+    let give = |who: &str, code| fixture.run(&format!("approval approve {id} {who}"), code);
     assert_has(&give("", 5), "only a user with the role");
     assert_has(&give(&ann, 5), "your own");
     assert_has(&give(&eve, 5), "needs the role `approver`");
@@ -31,7 +31,7 @@ fn only_another_approver_decides_and_the_call_passes_once() {
     assert_has(&call(), "ran");
     assert_eq!(fixture.last("intent")["request"], id);
     assert_has(&give(&bob, 6), "no such approval request");
-    fixture.run(&format!("approval refuse {} --reason Twice. {bob}", request_in(&call())), 0);
+    fixture.run(&format!("approval reject {} --reason Twice. {bob}", request_in(&call())), 0);
     assert_has(&call(), "An approver rejected");
     fixture.run("audit capture none --limit 256KiB", 0);
     assert_has(&agent.call("a", &json!({"to": "x".repeat(256 << 10)})), "too large to be approved");
@@ -101,10 +101,10 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
     let agent = fixture.agent("s", &json!({"a": always_asks(), "b": {"labels": ["public"]}}));
     agent.call("b", &json!({}));
     let id = request_in(&agent.call("a", &json!({})));
-    let give = format!("approval give {id} {}", fixture.user("bob", "approver").1);
+    let give = format!("approval approve {id} {}", fixture.user("bob", "approver").1);
     fixture.run(&give, 0);
     let tools = fixture.json("server tools s");
-    fixture.run("policy second-person always --break-glass test", 0);
+    fixture.run("two-person always --break-glass test", 0);
     eventually(|| fixture.nodes[0].dir.join("log/checkpoint").exists().then_some(()));
     fixture.nodes[0].write_all();
     let (backup, dir) =
@@ -122,8 +122,8 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
     assert_has(&fixture.run(&give, 6), "no such approval request");
     assert_ne!(request_in(&agent.at(&fixture.nodes[0]).call("a", &json!({}))), id);
     assert_eq!(fixture.json("server tools s"), tools);
-    assert_eq!(fixture.json("policy second-person")["setting"], "everything");
-    assert_eq!(fixture.json("owner show ann")["seen"], json!({"public": 4}));
+    assert_eq!(fixture.json("two-person")["setting"], "everything");
+    assert_eq!(fixture.json("user show ann")["seen"], json!({"public": 4}));
 }
 
 #[test]
@@ -172,10 +172,10 @@ fn every_denial_says_what_to_do_and_names_its_call() {
     }
     let ask = |note: &str| agent.call("ask", &json!({"note": note}));
     let first = request_in(&ask("one wording"));
-    fixture.run(&format!("approval give {first} {bob}"), 0);
+    fixture.run(&format!("approval approve {first} {bob}"), 0);
     let reworded = ask("another");
     assert_has(&reworded, &format!("earlier request {first} for this tool is approved"));
-    let refuse = format!("approval refuse {} {bob}", request_in(&reworded));
+    let refuse = format!("approval reject {} {bob}", request_in(&reworded));
     fixture.run(&format!("{refuse} --reason Internal. --message Open-a-ticket."), 0);
     assert_has(&ask("another"), "rejected this call: Open-a-ticket.");
     assert!(!ask("another").contains("Internal"));
@@ -194,7 +194,7 @@ fn an_approval_is_bound_to_passed_headers_and_outlasts_a_forgotten_session() {
     let (id, bob) = (request_in(&call("test", 1)), fixture.user("bob", "approver").1);
     let shown = fixture.run(&format!("approval show {id}"), 0).to_lowercase();
     assert_has(&shown, r#"{"header x-api-key":"***","header x-env":"test"}"#);
-    fixture.run(&format!("approval give {id} {bob}"), 0);
+    fixture.run(&format!("approval approve {id} {bob}"), 0);
     assert_ne!(request_in(&call("live", 2)), id);
     let ran =
         std::mem::replace(&mut server.lock().answer, tollbook_kit::mock::response(404, "", ""));

@@ -203,11 +203,11 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
     let (fixture, _, grant) = with_past_keys();
     let id = fixture.json("user list")[0]["id"].clone();
     let id = id.as_str().unwrap();
-    let second = fixture.granted("second --server s --policy s --owner ann");
+    let second = fixture.granted("second --server s --policy s --user ann");
     second.call("a", &json!({"n": 1}));
     fixture.run("grant revoke s", 0);
     fixture.run("user rename ann anna", 0);
-    let other = fixture.granted("other --server s --policy s --owner ann");
+    let other = fixture.granted("other --server s --policy s --user ann");
     other.call("a", &json!({"n": 2}));
     let shown = fixture.json(&format!("user show {id}"));
     assert_eq!((&shown["name"], &shown["former_names"]), (&json!("anna"), &json!(["ann"])));
@@ -216,7 +216,7 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
 
     let [author, approver] = ["bob", "cat"].map(|name| fixture.user(name, "administrator").1);
     fixture.run("two-person everything", 0);
-    let said = fixture.run(&format!("audit erase --user {id} --from 2024-10-04 {author}"), 75);
+    let said = fixture.run(&format!("audit erase --user {id} --since 2024-10-04 {author}"), 75);
     let found = Regex::new(r"approval approve (\w+)").unwrap();
     let request = &found.captures(&said).unwrap()[1];
     let shown = fixture.run(&format!("approval show {request}"), 0);

@@ -129,7 +129,7 @@ impl ClusterFixture {
     /// An agent of `ann`, under a policy and a grant that are named like its server.
     pub(crate) fn agent(&self, name: &str, tools: &Value) -> Agent {
         self.apply(name, tools);
-        self.granted(&format!("{name} --server {name} --policy {name} --owner ann"))
+        self.granted(&format!("{name} --server {name} --policy {name} --user ann"))
     }
 
     /// An agent at the first server's own endpoint. `words` are the grant's name and flags.
@@ -146,7 +146,7 @@ impl ClusterFixture {
 
     /// Assigns a role to a user. Returns the token, and the flag that passes it to commands.
     pub(crate) fn user(&self, name: &str, role: &str) -> (String, String) {
-        let token = self.json(&format!("admin add {name} --role {role}"))["token"]
+        let token = self.json(&format!("role add {name} --role {role}"))["token"]
             .as_str()
             .unwrap()
             .to_owned();

@@ -119,7 +119,7 @@ fn a_first_list_is_accepted_but_for_its_findings() {
 #[test]
 fn only_a_users_first_list_is_trusted_where_each_has_a_credential() {
     let fixture = ClusterFixture::of(1, "");
-    fixture.run("credential set key --owner ann --from env:VALUE", 0);
+    fixture.run("credential set key --user ann --from env:VALUE", 0);
     let server = fixture.server("s --header X-Key:own:key", &[json!([tool("a", "")])]);
     assert!(fixture.states("s").is_empty());
     let agent = fixture.agent("s", &json!({}));
@@ -207,7 +207,7 @@ fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
     let server = fixture.server("s", &[json!([tool("a", "")])]);
     let tools = json!({"old": {"only": ["n"]}, "asks": always_asks(), "later": {}});
     fixture.apply("s", &tools);
-    let agent = fixture.granted("s --server s --policy s --owner ann --unlisted");
+    let agent = fixture.granted("s --server s --policy s --user ann --unlisted");
     assert_has(&agent.call("old", &json!({"n": 1})), "ran");
     for (name, rule) in [("old", "/tools/old/only"), ("other", "/pin/other")] {
         assert_has(&agent.call(name, &json!({"m": 1})), "[POLICY DENIED]");
@@ -215,7 +215,7 @@ fn a_policy_decides_on_a_name_that_it_has_and_the_server_does_not_list() {
     }
     let request = request_in(&agent.call("asks", &json!({})));
     let (_, bob) = fixture.user("bob", "approver");
-    fixture.run(&format!("approval give {request} {bob}"), 0);
+    fixture.run(&format!("approval approve {request} {bob}"), 0);
     assert_has(&agent.call("asks", &json!({})), r#""ran""#);
     server.lock().pages[0] = json!([tool("a", ""), tool("later", "")]);
     agent.list();
@@ -284,7 +284,7 @@ impl ClusterFixture {
     /// An agent of another user, under the policy that is named like the server.
     fn agent_of(&self, owner: &str, server: &str, like: &Agent) -> Agent {
         let grant = self.json(&format!(
-            "grant create {owner} --server {server} --policy {server} --owner {owner}"
+            "grant create {owner} --server {server} --policy {server} --user {owner}"
         ));
         let mut agent = like.clone();
         agent.headers = format!("Authorization: Bearer {}\r\n", grant["token"].as_str().unwrap());
@@ -296,7 +296,7 @@ impl ClusterFixture {
 fn each_user_keeps_the_definition_that_the_server_lists_to_them() {
     let fixture = ClusterFixture::of(1, "");
     for owner in ["ann", "bob"] {
-        fixture.run(&format!("credential set key --owner {owner} --from env:VALUE"), 0);
+        fixture.run(&format!("credential set key --user {owner} --from env:VALUE"), 0);
     }
     let query = |table| {
         let schema = json!({"properties": {"table": {"const": table}}});

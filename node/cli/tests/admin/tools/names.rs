@@ -39,9 +39,9 @@ fn a_new_user_name_has_no_invisible_character() {
     let fixture = ClusterFixture::of(1, "");
     fixture.server("s", &[json!([tool("a", "")])]);
     for command in [
-        "admin add b\u{200b}ob --role reader",
-        "grant create g --server s --owner \u{202e}bob",
-        "credential set key --owner bob\u{2060} --from -",
+        "role add b\u{200b}ob --role reader",
+        "grant create g --server s --user \u{202e}bob",
+        "credential set key --user bob\u{2060} --from -",
     ] {
         assert_has(&fixture.run(command, 2), "invisible characters");
     }
@@ -53,9 +53,9 @@ fn commands_find_a_user_by_any_spelling() {
     fixture.server("s", &[json!([tool("a", "")])]);
     let agent = fixture.agent("s", &json!({"a": {"labels": ["public"]}}));
     assert_has(&agent.call("a", &json!({})), "ran");
-    assert_eq!(fixture.json("owner show ANN")["seen"], json!({"public": 4}));
-    assert_has(&fixture.run("audit search --owner Ann", 0), "allow");
-    assert_eq!(fixture.json("owner remove Ann")["grants"], 1);
+    assert_eq!(fixture.json("user show ANN")["seen"], json!({"public": 4}));
+    assert_has(&fixture.run("audit search --user Ann", 0), "allow");
+    assert_eq!(fixture.json("user remove Ann")["grants"], 1);
     assert_has(&agent.call("a", &json!({})), "401");
 }
 

@@ -92,7 +92,7 @@ fn the_audit_log_commits_to_the_original_and_the_delivered_response() {
     let outcome = fixture.last("outcome");
     assert_eq!(outcome["inspected"], "redacted");
     assert_eq!(outcome["finds"], json!([["/tools/a/results/0", 1]]));
-    assert_eq!(fixture.json("owner show ann")["seen"], json!({"private": 11}));
+    assert_eq!(fixture.json("user show ann")["seen"], json!({"private": 11}));
     assert_has(&fixture.metrics(), "tollbook_results_redacted_total 1");
     let (dir, call) = (fixture.nodes[0].dir.to_str().unwrap(), outcome["call"].as_str().unwrap());
     for (path, value) in

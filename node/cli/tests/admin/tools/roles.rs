@@ -58,9 +58,9 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
 #[test]
 fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
     let fixture = ClusterFixture::of(3, "");
-    for end in ["admin remove", "owner remove", "admin rotate"] {
+    for end in ["role remove", "user remove", "admin rotate"] {
         let (token, _) = fixture.user("bob", "reader");
-        assert_has(&fixture.run("admin add Bob --role administrator", 6), "already");
+        assert_has(&fixture.run("role add Bob --role administrator", 6), "already");
         let statuses =
             || [2, 1, 0].map(|node| fixture.api(node, &token, "GET servers", "").status());
         assert_eq!(statuses(), [200; 3]);
@@ -72,7 +72,7 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
         assert_eq!(statuses(), [401; 3], "{end}");
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
-        if end == "admin remove" {
+        if end == "role remove" {
             fixture.run("user remove bob", 0);
         }
         if end != "admin rotate" {

@@ -14,7 +14,7 @@ fn notification(method: &str, params: &Value) -> Value {
 }
 
 fn seen(fixture: &ClusterFixture) -> u64 {
-    fixture.json("owner show ann")["seen"]["public"].as_u64().unwrap_or(0)
+    fixture.json("user show ann")["seen"]["public"].as_u64().unwrap_or(0)
 }
 
 #[test]

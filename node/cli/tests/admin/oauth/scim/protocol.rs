@@ -237,7 +237,7 @@ fn a_refused_request_still_takes_access_away_and_is_shown() {
     assert_eq!(patch("remove", json!([{ "display": "x" }, { "value": ben }])), 400);
     assert_eq!(scim.members(&group), [""; 0]);
 
-    scim.sso.admin(&["grant", "create", "left", "--server=shop", "--policy=all", "--owner=leaver"]);
+    scim.sso.admin(&["grant", "create", "left", "--server=shop", "--policy=all", "--user=leaver"]);
     assert_eq!(status()["not_provisioned"], json!(["leaver"]));
     assert!(scim.sso.admin(&["access", "review"]).to_string().contains("not_provisioned"));
     scim.sso.admin(&["role", "add", "prometheus", "--role=monitor"]);

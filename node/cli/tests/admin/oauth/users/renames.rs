@@ -98,7 +98,7 @@ impl World {
             (self.fixture.at("/mcp/shop"), word(&tokens["access_token"]).into())
         } else {
             let grant =
-                self.json(&format!("grant create g{at} --server shop --policy all --owner {name}"));
+                self.json(&format!("grant create g{at} --server shop --policy all --user {name}"));
             (word(&grant["endpoint"]).into(), word(&grant["token"]).into())
         };
     }
@@ -199,7 +199,7 @@ impl World {
         let holder = self.holder(name).map(|at| &self.users[at]);
         let only = all.first().copied().filter(|_| all.len() == 1);
         let selected = by_id.or(holder).or(only);
-        for search in ["calls --user", "calls ~/n0/log --user", "search --owner"] {
+        for search in ["calls --user", "calls ~/n0/log --user", "search --user"] {
             let (code, out, err) = self.run(&format!("audit {search} {name} --output json"));
             assert_eq!(code != 0, selected.is_none() && all.len() > 1, "{search} {name}: {err}");
             if code == 0 {
@@ -261,7 +261,7 @@ impl World {
 
     /// Erases each user in turn. A hold on a name covers all who have had it.
     fn check_erasure(&self, held: &str) {
-        let erase = |user: &str| self.run(&format!("audit erase --user {user} --from 2020-01-01"));
+        let erase = |user: &str| self.run(&format!("audit erase --user {user} --since 2020-01-01"));
         for name in NAMES.iter().filter(|name| self.ever_named(name).len() > 1) {
             assert_has(&erase(name).2, "usr_");
         }
@@ -297,7 +297,7 @@ fn evidence_holds_and_approvals_follow_users_through_random_renames() {
         if step == STEPS / 2 {
             held = world.users[0].all_names[0];
             world.json(&format!(
-                "audit hold add lawsuit --user {held} --from 2020-01-01 --reason test"
+                "audit hold add lawsuit --user {held} --since 2020-01-01 --reason test"
             ));
         }
     }
