@@ -120,15 +120,8 @@ fn call_servers(node: &Node) {
     fs::write(&policy, r#"{"version":"1","default":"allow"}"#).unwrap();
     node.json(&["policy", "apply", "p", policy.to_str().unwrap()]);
     for server in ["web", "program"] {
-        let grant = node.json(&[
-            "grant",
-            "create",
-            server,
-            "--server",
-            server,
-            "--policy=p",
-            "--user=ann",
-        ]);
+        let grant =
+            node.json(&["grant", "create", server, "--server", server, "--policy=p", "--user=ann"]);
         let [endpoint, token] = ["endpoint", "token"].map(|key| grant[key].as_str().unwrap());
         for _ in 0..6 {
             let answer = http::call(endpoint, token);

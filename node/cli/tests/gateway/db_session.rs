@@ -68,7 +68,6 @@ impl DbSession {
 }
 
 pub(crate) fn grant(node: &Node, user: &str) -> String {
-    let made =
-        node.json(&["grant", "create", user, "--user", user, "--server=db", "--policy=all"]);
+    let made = node.json(&["grant", "create", user, "--user", user, "--server=db", "--policy=all"]);
     made["token"].as_str().unwrap().to_owned()
 }

@@ -64,8 +64,8 @@ fn replay_matches_eval_for_the_calls_of_all_nodes() {
     assert!(matches!(run_replay(&fixture, &rules), [(1..), (1..), 0]));
     assert_has(&found.to_string(), "/limits/c");
     fixture.nodes[2].kill();
-    let said = fixture
-        .run(&format!("policy replay s {}", draft(&fixture, &denies("args.n", "gt", 0))), 0);
+    let said =
+        fixture.run(&format!("policy replay s {}", draft(&fixture, &denies("args.n", "gt", 0))), 0);
     assert!(!said.contains("node 3"), "{said}");
     assert_eq!(run_replay(&fixture, &denies("args.n", "gt", 0))[2], 0);
 }

@@ -73,8 +73,7 @@ fn relaxing_two_person_approval_needs_approval_or_break_glass() {
     let [(_, ann), (_, bob)] = ["ann", "bob"].map(|name| fixture.user(name, "administrator"));
     fixture.run("two-person always", 0);
     assert_has(&fixture.run("role remove Bob", 6), "two approvers");
-    let id: String =
-        fixture.run(&format!("two-person never {ann}"), 75).chars().take(10).collect();
+    let id: String = fixture.run(&format!("two-person never {ann}"), 75).chars().take(10).collect();
     fixture.nodes[0].kill();
     fixture.nodes[0].restart();
     fixture.run(&format!("approval approve {id} {ann}"), 5);
