@@ -28,7 +28,7 @@ TERMS = {
     r"anew": "again",
     r"for good": "permanently",
 }
-# Former names of commands, flags and settings. They still work, but the manual shows the new ones.
+# Former names of commands, flags and settings. The manual shows the current ones.
 NAMES = {
     r"tollbook owner": "tollbook user",
     r"tollbook admin (add|list|remove)": "tollbook role",

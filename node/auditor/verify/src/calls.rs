@@ -25,7 +25,7 @@ pub type CallSink<'a, E> = &'a mut dyn FnMut(Box<CallRow>) -> Result<(), E>;
 #[derive(Args, Debug)]
 pub struct CallListArgs {
     /// Owner of the grant, by ID or by a present or former name
-    #[arg(long, alias = "owner", value_name = "USER")]
+    #[arg(long, value_name = "USER")]
     user: Option<String>,
     /// Grant name or ID; repeat it for the calls of several grants
     #[arg(long, value_name = "GRANT")]

@@ -151,13 +151,13 @@ enum TopLevelCommand {
     Connect(connect::Connect),
     Hook(hook::HookArgs),
     /// List, inspect, rename and offboard users
-    #[command(subcommand, alias = "owner")]
+    #[command(subcommand)]
     User(credential::UserSubcommand),
     /// Manage admin roles (RBAC) and their tokens
-    #[command(subcommand, alias = "admin")]
+    #[command(subcommand)]
     Role(role::RoleCommand),
     /// Configure single sign-on (OIDC) and manage sign-ins
-    #[command(subcommand, alias = "sign-in")]
+    #[command(subcommand)]
     Sso(sso::SsoCommand),
     /// Let an identity provider suspend users and sync groups (SCIM)
     #[command(subcommand)]

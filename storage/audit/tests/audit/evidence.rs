@@ -159,7 +159,7 @@ fn calls_are_listed_in_order_with_their_outcomes() {
     let csv = written(&report(&folder, &of_grant("ci-bot")), Format::Csv);
     let entries = column(&csv, "entry");
     let entries: Vec<&str> = entries.iter().map(String::as_str).collect();
-    let expected = "grant admin admin role list call call call call outcome refused deny_auth";
+    let expected = "grant admin admin admin list call call call call outcome refused deny_auth";
     assert!(entries.join(" ").ends_with(&format!("basis {expected}")));
     assert_eq!(column(&csv, "outcome"), ["unknown", "ok", "open", "ok"]);
     assert_eq!(column(&csv, "outcome_record"), ["11", "10", "13"]);

@@ -58,7 +58,7 @@ fn each_route_takes_only_the_roles_that_have_its_permission() {
 #[test]
 fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
     let fixture = ClusterFixture::of(3, "");
-    for end in ["role remove", "user remove", "admin rotate"] {
+    for end in ["role remove", "user remove", "role rotate"] {
         let (token, _) = fixture.user("bob", "reader");
         assert_has(&fixture.run("role add Bob --role administrator", 6), "already");
         let statuses =
@@ -75,7 +75,7 @@ fn a_token_ends_at_every_node_at_once_and_so_does_its_stream() {
         if end == "role remove" {
             fixture.run("user remove bob", 0);
         }
-        if end != "admin rotate" {
+        if end != "role rotate" {
             assert_has(&fixture.run("role add bob --role reader", 6), "TB-ADMIN-OFFBOARDED");
             fixture.run("user allow bob", 0);
         }

@@ -36,11 +36,11 @@ pub struct ImportArgs {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Add the servers to the gateway, and rewrite their entries in the files
-    #[arg(long = "yes", alias = "apply", requires = "owner")]
+    #[arg(long = "yes", requires = "owner")]
     #[arg(conflicts_with_all = ["undo", "forget"])]
     pub(super) apply: bool,
     /// User who owns the files and the new grants
-    #[arg(long = "user", alias = "owner", value_name = "USER")]
+    #[arg(long = "user", value_name = "USER")]
     owner: Option<String>,
     /// Policy for the new grants; without one, every call is denied
     #[arg(long, value_name = "POLICY")]

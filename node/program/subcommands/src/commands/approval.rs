@@ -44,7 +44,6 @@ pub(super) enum ApprovalCommand {
     /// An approved call is allowed once: immediately if it is waiting, or when the agent repeats it
     /// with the same arguments. An approved change is applied immediately.
     #[command(after_help = "Example:\n  tollbook approval approve \"$ID\" --token-file ben.token")]
-    #[command(alias = "give")]
     Approve {
         #[command(flatten)]
         request: OneRequest,
@@ -60,7 +59,7 @@ pub(super) enum ApprovalCommand {
     /// The call is denied until the request expires.
     #[command(after_help = "Example:\n  \
         tollbook approval reject \"$ID\" --reason 'unknown payee' --token-file ben.token")]
-    #[command(aliases = ["refuse", "deny"])]
+    #[command(alias = "deny")]
     Reject {
         #[command(flatten)]
         request: OneRequest,

@@ -246,7 +246,7 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "GRANT")]
     grant: Option<String>,
     /// Owner of the grant, by ID or by a present or former name
-    #[arg(long = "user", alias = "owner", value_name = "USER")]
+    #[arg(long = "user", value_name = "USER")]
     owner: Option<String>,
     /// Tool name
     #[arg(long, value_name = "TOOL")]
@@ -255,7 +255,7 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "SERVER")]
     server: Option<String>,
     /// Policy decision
-    #[arg(long, alias = "verdict", value_enum)]
+    #[arg(long, value_enum)]
     decision: Option<DecisionFilter>,
     /// Rule that denied the call, as the denial names it
     #[arg(long, value_name = "RULE")]

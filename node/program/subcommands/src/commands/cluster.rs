@@ -42,7 +42,6 @@ pub(super) enum ClusterCommand {
     /// Use this if a removed node may be compromised, because it could sign certificates. All nodes
     /// must be up. Existing join tokens become invalid. It is safe to repeat.
     #[command(after_help = "Example:\n  tollbook cluster rotate-ca")]
-    #[command(alias = "renew-authority")]
     RotateCa(Plain),
     /// Drain a node before you stop it
     ///

@@ -79,7 +79,6 @@ pub(super) enum UserSubcommand {
     /// Reset a user's counter of labelled data to zero
     #[command(after_help = "Example:\n  \
         tollbook user reset-label anna@example.com --label pii --reason 'checked in ticket 4711'")]
-    #[command(alias = "review")]
     ResetLabel {
         #[command(flatten)]
         user: OwnerNameArgs,
@@ -97,7 +96,7 @@ pub(super) struct CredentialSetArgs {
     /// Credential name, which servers refer to as `stored:NAME`
     name: String,
     /// User who owns the credential [default: shared by all users]
-    #[arg(long = "user", alias = "owner", value_name = "USER")]
+    #[arg(long = "user", value_name = "USER")]
     owner: Option<String>,
     /// Where to read the value: a file, an environment variable, or `-` for stdin
     #[arg(long, value_name = "file:PATH|env:VAR|-")]
@@ -120,7 +119,7 @@ pub(super) struct CredentialNameArgs {
     /// Credential name
     name: String,
     /// User who owns the credential
-    #[arg(long = "user", alias = "owner", value_name = "USER")]
+    #[arg(long = "user", value_name = "USER")]
     owner: Option<String>,
     #[command(flatten)]
     node: NodeArgs,

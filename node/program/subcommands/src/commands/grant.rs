@@ -129,7 +129,7 @@ pub(super) struct GrantCreateArgs {
     #[arg(long, value_name = "POLICY")]
     policy: Option<String>,
     /// User who owns the grant
-    #[arg(long = "user", alias = "owner", value_name = "USER")]
+    #[arg(long = "user", value_name = "USER")]
     owner: Option<String>,
     /// Let it use data labels without a user, because its agent has no other grant
     #[arg(long, conflicts_with = "owner")]

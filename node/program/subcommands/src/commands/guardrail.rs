@@ -59,7 +59,7 @@ pub(super) struct GuardrailArgs {
     #[arg(long, value_name = "TEAM,…", value_delimiter = ',')]
     teams: Vec<String>,
     /// These servers
-    #[arg(long = "server", alias = "servers", value_name = "SERVER,…", value_delimiter = ',')]
+    #[arg(long = "server", value_name = "SERVER,…", value_delimiter = ',')]
     servers: Vec<String>,
     #[command(flatten)]
     node: NodeArgs,

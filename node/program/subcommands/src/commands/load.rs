@@ -63,7 +63,7 @@ pub(super) struct LoadRunArgs {
     #[arg(long, value_name = "URL", requires = "gate")]
     direct: Option<String>,
     /// The same server's endpoint at the gateway
-    #[arg(id = "gate", long = "gateway", alias = "gate", value_name = "URL", requires = "direct")]
+    #[arg(id = "gate", long = "gateway", value_name = "URL", requires = "direct")]
     gateway: Option<String>,
     /// File with the endpoint's token; in a comparison, the gateway's token
     #[arg(long, value_name = "FILE")]

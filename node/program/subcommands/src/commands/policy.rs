@@ -117,11 +117,7 @@ pub(super) enum PolicyCommand {
     /// Arguments can be evaluated only if they were captured; see `tollbook audit capture`. Exits
     /// with 4 if not all calls were evaluated within 45 seconds.
     #[command(after_help = "Example:\n  tollbook policy replay refunds draft.json --since 1d")]
-    #[command(alias = "rehearse")]
     Replay(replay::Replay),
-    /// Same as `tollbook two-person`
-    #[command(name = "second-person", hide = true)]
-    TwoPersonMode(two_person::SetTwoPerson),
     /// List policies
     #[command(after_help = "Example:\n  tollbook policy list")]
     #[command(alias = "ls")]
@@ -274,7 +270,6 @@ pub(super) fn run(
         PolicyCommand::Export(asked) => cedar::export(&asked, form.plain()?),
         PolicyCommand::Import(asked) => cedar::import(&asked, form.plain()?),
         PolicyCommand::Replay(asked) => replay::run(asked, form.plain()?),
-        PolicyCommand::TwoPersonMode(asked) => two_person::run(asked, form.plain()?),
         PolicyCommand::ResetMark { name, node } => reset_mark(&name, node, form.plain()?),
         PolicyCommand::List(PolicyListArgs { node }) => list(node, form.plain()?),
         PolicyCommand::Show { policy, revision } => show(policy, revision, form.plain()?),

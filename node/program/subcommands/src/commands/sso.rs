@@ -43,7 +43,7 @@ pub(super) enum SsoCommand {
         /// SSO rules file, in JSON
         file: PathBuf,
         /// User to test
-        #[arg(long = "user", alias = "owner", value_name = "USER")]
+        #[arg(long = "user", value_name = "USER")]
         owner: String,
         /// Group that the user belongs to; repeatable
         #[arg(long = "group", value_name = "GROUP")]
@@ -56,7 +56,7 @@ pub(super) enum SsoCommand {
         #[command(flatten)]
         server: ServerFilter,
         /// List only this user's sign-ins
-        #[arg(long = "user", alias = "owner", value_name = "USER")]
+        #[arg(long = "user", value_name = "USER")]
         owner: Option<String>,
         #[command(flatten)]
         node: NodeArgs,

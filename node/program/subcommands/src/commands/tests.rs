@@ -55,19 +55,16 @@ fn every_command_has_an_example_that_parses() {
     }
 }
 
-/// Each visible flag's command, name, value name and aliases.
-fn flags() -> Vec<(String, String, String, Vec<String>)> {
+/// Each visible flag's command, name and value name.
+fn flags() -> Vec<(String, String, String)> {
     let mut flags = Vec::new();
     for (name, command) in leaves("tollbook", &Cli::command()) {
         for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
             let Some(long) = arg.get_long() else { continue };
-            let shown = arg.get_visible_aliases().unwrap_or_default();
-            assert!(shown.is_empty(), "`{name} --{long}` shows an alias");
+            assert!(arg.get_all_aliases().is_none(), "`{name} --{long}` has a second name");
             let value = arg.get_value_names().and_then(<[_]>::first);
             let value = value.map(ToString::to_string).unwrap_or_default();
-            let aliases = arg.get_all_aliases().unwrap_or_default();
-            let aliases = aliases.into_iter().map(str::to_owned).collect();
-            flags.push((name.clone(), long.to_owned(), value, aliases));
+            flags.push((name.clone(), long.to_owned(), value));
         }
     }
     flags
@@ -75,7 +72,7 @@ fn flags() -> Vec<(String, String, String, Vec<String>)> {
 
 #[test]
 fn no_visible_flag_has_a_former_name() {
-    for (command, flag, value, _) in flags() {
+    for (command, flag, value) in flags() {
         let is_former = match flag.as_str() {
             "owner" | "person" | "verdict" | "gate" | "after" => true,
             // These also name record indexes, a node, a team, and the source of a credential.
@@ -91,27 +88,8 @@ fn no_visible_flag_has_a_former_name() {
 }
 
 #[test]
-fn a_renamed_flag_keeps_its_former_name() {
-    let flags = flags();
-    let periods = "audit report,audit export,audit erase,audit hold add";
-    let users = "grant create,credential set,credential show,credential remove,client import,\
-                 sso test,sso list,audit search,audit calls,audit erase";
-    for (new, former, commands) in [
-        ("user", "owner", users),
-        ("since", "from", periods),
-        ("until", "to", periods),
-        ("gateway", "gate", "load run"),
-    ] {
-        for command in commands.split(',').map(|name| format!("tollbook {name}")) {
-            let found = flags.iter().find(|(of, flag, ..)| *of == command && flag == new);
-            assert_eq!(found.unwrap().3, [former], "{command} --{new}");
-        }
-    }
-}
-
-#[test]
 fn a_server_a_user_and_a_confirmation_have_the_same_flag_everywhere() {
-    for (command, flag, value, _) in flags() {
+    for (command, flag, value) in flags() {
         let wanted = match (value.trim_end_matches(",…"), flag.as_str()) {
             // These are not the subject of the command.
             (_, "actor" | "managed-server") => continue,

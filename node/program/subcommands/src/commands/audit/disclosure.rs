@@ -66,16 +66,16 @@ pub(in crate::commands) struct EraseArgs {
     grant: Option<String>,
     /// User ID, or a name that only one user has had; covers all their present and past grants,
     /// and deletes all their known values
-    #[arg(long, group = "whose", alias = "owner")]
+    #[arg(long, group = "whose")]
     user: Option<String>,
     /// Day in UTC, such as `2026-12-31` or `yesterday`
     #[arg(long, group = "period", conflicts_with_all = ["since", "until"])]
     day: Option<String>,
     /// First day of the period, in UTC [default: the start of the audit log]
-    #[arg(long, value_name = "DAY", group = "period", alias = "from")]
+    #[arg(long, value_name = "DAY", group = "period")]
     since: Option<String>,
     /// Last day of the period, in UTC [default: today]
-    #[arg(long, value_name = "DAY", group = "period", alias = "to")]
+    #[arg(long, value_name = "DAY", group = "period")]
     until: Option<String>,
     #[command(flatten)]
     node: NodeArgs,

@@ -64,10 +64,10 @@ struct EvidenceFilterArgs {
     #[arg(long, value_name = "USER")]
     user: Option<String>,
     /// Start of the period, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
-    #[arg(long, alias = "from", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// End of the period; a date includes the whole day
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<String>,
     #[command(flatten)]
     trust: TrustArgs,

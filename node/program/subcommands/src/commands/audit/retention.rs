@@ -68,10 +68,10 @@ pub(in crate::commands) struct HoldAddArgs {
     #[arg(long)]
     user: Vec<String>,
     /// Start of the period, such as `2026-04-01` [default: the start of the audit log]
-    #[arg(long, alias = "from", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     since: Option<String>,
     /// End of the period; a date includes the whole day [default: no end]
-    #[arg(long, alias = "to", value_name = "TIME")]
+    #[arg(long, value_name = "TIME")]
     until: Option<String>,
     /// Reason, for the audit log
     #[arg(long)]
