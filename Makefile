@@ -28,7 +28,7 @@ UPGRADE_FROM ?= 280aea7 8f446683 2846b456 0738102a 94e334a5
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
-	outside-data working-day check lint peers bench comparison instructions \
+	outside-data working-day check lint bench comparison instructions \
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
@@ -173,9 +173,6 @@ desktop-test: desktop #suite The programs for users' machines: run on Linux and 
 interop: setup #suite Real MCP clients and servers through the gateway (installs them first)
 	$(call programs,tollbook tollbook-verify audit_log) --example documents
 	bash tests/interop/run
-
-# The former name.
-peers: interop
 
 clients: toolchain #suite Five real coding agents, or the clients and checks in ONLY
 	$(call programs,tollbook tollbook-client)

@@ -148,7 +148,7 @@ def upgrade() -> Results:
 
     stdio = "config.stdio.mode=confined"
     assert "65536 MiB" in succeeded(install(stdio))
-    assert "2048 MiB" in succeeded(install("config.programs.mode=confined", "config.programs.processes=2"))
+    assert "2048 MiB" in succeeded(install("config.stdio.mode=confined", "config.stdio.processes=2"))
     assert "WARNING" not in succeeded(install(stdio, "config.stdio.processes=6", "config.stdio.memory=256 MiB"))
     assert "--network" in succeeded(install("service.type=NodePort", "service.externalTrafficPolicy=Cluster"))
     yield "Helm warns of stdio limits above the pod's memory, and of hidden client addresses"

@@ -81,9 +81,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- range $section, $settings := .Values.config -}}
   {{- $merged := get $sections $section | default dict -}}
   {{- range $key, $value := $settings -}}
-    {{- /* `people` is the former name of `sso`; Tollbook reads both. */ -}}
-    {{- $isChartSso := and (eq $section "people") (not (empty $.Values.sso.url)) (has $key (list "listen" "url")) -}}
-    {{- if or (hasKey $merged $key) $isChartSso (has $section (list "node" "cluster")) -}}
+    {{- if or (hasKey $merged $key) (has $section (list "node" "cluster")) -}}
       {{- fail (printf "config.%s.%s is set by the chart; use the chart's own value for it (see values.yaml)" $section $key) -}}
     {{- end -}}
     {{- $_ := set $merged $key $value -}}

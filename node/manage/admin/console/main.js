@@ -6,12 +6,6 @@ import { address, box, button, choice, el, fill, heading, line, problem, span } 
 import { preferences } from "./preferences.js";
 import { banner, drawSidebar, markCurrent, PAGES, pollStatus } from "./sidebar.js";
 
-/** The former names of pages still work in URLs. */
-const FORMER = new Map([
-  ["now", "overview"],
-  ["book", "audit-log"],
-  ["nodes", "cluster"],
-]);
 /** Roles for the whole cluster that see no objects. */
 const NOT_READING = ["member", "monitor", "backup"];
 const [header, sidebar, main] = document.body.children;
@@ -79,8 +73,7 @@ async function show(event) {
       await api("session", { body: { code, verifier } }).then(greet, (why) => signIn(why.message));
     if (!me) await greet(await api("me"));
     const first = sessionStorage.team ? "servers" : "overview";
-    const [, asked = first, rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
-    const name = FORMER.get(asked) ?? asked;
+    const [, name = first, rest] = location.hash.match(/^#\/([\w-]+)\??(.*)/) ?? [];
     if (!PAGES.has(name)) throw new Error("This page does not exist.");
     markCurrent(name);
     pollStatus(signal);

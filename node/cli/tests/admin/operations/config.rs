@@ -119,12 +119,11 @@ fn check_needs_no_data_directory_and_names_the_line() {
 }
 
 #[test]
-fn the_helm_chart_lists_every_setting_under_all_its_names() {
+fn the_helm_chart_lists_every_setting() {
     let file = "deploy/helm/tollbook/files/settings.txt";
     let text = std::fs::read_to_string(format!("{}/../../{file}", env!("CARGO_MANIFEST_DIR")));
     let listed: BTreeSet<String> = text.unwrap().lines().map(str::to_owned).collect();
-    let names = KEYS.iter().map(|key| [key.to_string(), key.stable_name()]);
-    let known: BTreeSet<String> = names.flatten().collect();
+    let known: BTreeSet<String> = KEYS.iter().map(ToString::to_string).collect();
     let wrong: Vec<_> = known.symmetric_difference(&listed).collect();
     assert!(wrong.is_empty(), "add or remove in {file}: {wrong:?}");
 }
