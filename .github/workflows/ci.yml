@@ -14,6 +14,11 @@ concurrency:
 
 jobs:
   ci:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, unit, end-to-end, sandbox]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -26,6 +31,12 @@ jobs:
           path: |
             ~/.cache/tollbook
             ~/.cargo/registry
-          key: ci-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/rocksdb', '.github/actions/setup/action.yml') }}
-          restore-keys: ci-
-      - run: .ci/run
+          key: ci-${{ matrix.part }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.ci/rocksdb', '.github/actions/setup/action.yml') }}
+          restore-keys: ci-${{ matrix.part }}-
+      - run: .ci/run ${{ matrix.part }}
+      - name: Keep the time of each test
+        if: ${{ !cancelled() && contains(fromJSON('["unit", "end-to-end"]'), matrix.part) }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-times-${{ matrix.part }}
+          path: target/nextest/default/junit.xml
