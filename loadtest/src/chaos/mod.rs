@@ -131,7 +131,7 @@ fn play(
     let ports = Ports::free()?;
     let proxy = Proxy::start(ports.each_ref().map(|ports| ports.peer), chaos.seed)?;
     if clock::can_be_set() {
-        for place in (0..NODES) {
+        for place in 0..NODES {
             clock::set(&nodes::dir(home, place), 0)?;
         }
     }

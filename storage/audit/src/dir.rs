@@ -283,9 +283,8 @@ impl VerifyInputs {
             skipped.as_ref().and_then(|_| prune::signed_origin(&log, &trust, &held, &sizes));
         // Checkpoints that end before the first record to read: check the loaded ones and, if the
         // log is pruned, all others too.
-        let passed = sizes.extract_if(.., |size| *size <= first);
-        let passed = if extent == VerifyExtent::Pruned { passed } else { None };
-        let passed = passed.collect();
+        let passed = sizes.extract_if(.., |size| *size <= first).collect();
+        let passed = if extent == VerifyExtent::Pruned { passed } else { Vec::new() };
         let kept = held.extract_if(.., |held| held.size() <= first).collect();
         let tree = if tiles.is_none() { skipped.as_ref() } else { None };
         let of_old = prune::compare(&log, &trust, origin.as_deref(), tree, kept, passed)?;

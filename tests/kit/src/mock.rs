@@ -65,7 +65,7 @@ impl MockUpstream {
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         let script: Arc<Script> = Arc::new(script);
-        let of_task: _ = Arc::clone(&shared);
+        let of_task = Arc::clone(&shared);
         let stopped = stop.clone();
         let more = tasks.clone();
         tasks.spawn(async move {

@@ -353,7 +353,7 @@ fn seal(
     if session.owner.is_some() {
         gateway.sessions.hold(grant.id, &session);
     }
-    let sealed = gateway.sessions.key.seal((&session, hello), grant.id, grant.server);
+    let sealed = gateway.sessions.key.seal(&session, hello, grant.id, grant.server);
     let value = sealed.and_then(|text| HeaderValue::try_from(text).ok());
     let value = value.ok_or_else(|| {
         let limit = ID_BYTES_MAX;

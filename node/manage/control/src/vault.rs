@@ -198,15 +198,15 @@ impl Vault {
         reference: &Reference,
         id: CredentialId,
         version: u64,
-        sealed: Vec<u8>,
+        sealed: &[u8],
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
         let closed = |source| SecretError::Sealed { reference: reference.clone(), source };
         let row = self.replica.read(|state| state.vault().cloned());
         let row = row.ok_or_else(|| closed(VaultError::Closed))?;
-        let number = sealed_by(&sealed).unwrap_or_default();
+        let number = sealed_by(sealed).unwrap_or_default();
         let place = SealContext { vault: row.id, credential: id, version };
         let key = self.unwrapped(&row, number).map_err(closed)?;
-        let bytes = key.open(&place, &sealed).map_err(closed)?;
+        let bytes = key.open(&place, sealed).map_err(closed)?;
         // Only a set of OAuth tokens is that long. It is JSON, and is never sent as a header
         // itself.
         let value = if bytes.len() > VALUE_BYTES_MAX {
@@ -244,7 +244,7 @@ impl Vault {
         Ok(match found {
             Some((id, version, Ok(value))) => Some((id, StoredCredential { value, version })),
             Some((id, version, Err(sealed))) => {
-                Some((id, self.opened(reference, id, version, sealed)?))
+                Some((id, self.opened(reference, id, version, &sealed)?))
             }
             None => None,
         })

@@ -251,7 +251,7 @@ impl Iterator for Schedule<'_> {
 fn whose(turn: u64, endpoints: u64) -> u64 {
     let round = turn / endpoints;
     let place = turn % endpoints;
-    if round % 2 == 0 { place } else { endpoints - 1 - place }
+    if round.is_multiple_of(2) { place } else { endpoints - 1 - place }
 }
 
 /// The part of a stage's rates that one of its turns has.

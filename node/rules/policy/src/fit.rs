@@ -273,7 +273,7 @@ fn better(best: Option<PathFit>, new: PathFit) -> PathFit {
             PathFit::Undeclared { step: new_step, declared },
         ) if new_step <= step => {
             if new_step == step {
-                names.extend(declared.into_iter());
+                names.extend(declared);
             }
             PathFit::Undeclared { step, declared: names }
         }

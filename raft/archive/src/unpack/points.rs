@@ -140,7 +140,9 @@ impl Unpacking<'_> {
             let read = id.content.read(&*self.archive.store, object, id.bytes_max());
             let read = read.and_then(|content| {
                 let take = |key: &[u8], value: &[u8]| {
-                    row.extend(if key == HEAD_ROW { value.iter() } else { None })
+                    if key == HEAD_ROW {
+                        row.extend(value);
+                    }
                 };
                 Ok(content.each_row(take).map(drop)?)
             });

@@ -213,7 +213,7 @@ impl State {
         let Some(grant) = self.grants.get(grant) else {
             return;
         };
-        if labels.is_empty() || bytes <= 0 {
+        if labels.is_empty() || bytes == 0 {
             return;
         }
         let since = self.next_index(entry);

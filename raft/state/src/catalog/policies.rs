@@ -1,6 +1,7 @@
 //! Policies and their shadows.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use tollbook_audit::actions::ObjectKind;
 

@@ -134,11 +134,9 @@ impl State {
         let namespace = stack.as_ref().and_then(|(_, stack)| Some(stack.layer(layer)?.1));
         let name = namespace.unwrap_or_default().rule(&format!("/auto_lock/{index}"));
         // A team's policy stops the agent only at the server that it is for.
-        let team = if layer == 0 {
-            stack.and_then(|(server, it)| Some((server, String::from(team_in(it.namespace?)))))
-        } else {
-            None
-        };
+        let team =
+            stack.and_then(|(server, it)| Some((server, String::from(team_in(it.namespace?)))));
+        let team = if layer == 0 { team } else { None };
         let user = self.grant_history(&grant).and_then(|it| it.user);
         let user = if rule.locks_user { user } else { None };
         let target = LockTarget {

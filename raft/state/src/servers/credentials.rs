@@ -231,7 +231,7 @@ impl State {
             put.credential,
             revision,
             AdminAction::CredentialSet,
-            &*put.actor,
+            &put.actor,
             put.owner.as_deref(),
             &put.name,
         );

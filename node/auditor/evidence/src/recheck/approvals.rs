@@ -238,7 +238,7 @@ impl ApprovalLedger {
         };
 
         let mut approvers = request.approvers(
-            &*intent.grant,
+            &intent.grant,
             intent.owner.as_deref(),
             need.ask,
             history,

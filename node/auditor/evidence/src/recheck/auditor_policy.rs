@@ -107,7 +107,7 @@ impl AuditorPolicy {
     /// Adds a file of facts, or says what is wrong with it.
     pub fn supply(&mut self, text: &str) -> Result<(), String> {
         let file: FactsFile = read_json(text)?;
-        let mut users: _ = HashSet::new();
+        let mut users = HashSet::new();
         let mut supplied = HashSet::new();
         for (name, UserEntry { groups, claims }) in file.users {
             check_unpadded(text, [&name].into_iter())?;

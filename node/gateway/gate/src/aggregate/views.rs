@@ -102,7 +102,7 @@ fn accepted<'l>(
     policy: &PolicyStack,
     list: &'l ServerList,
 ) -> Vec<AcceptedTool<'l>> {
-    let server: _ = part.grant.server;
+    let server = part.grant.server;
     let grant: GrantId = part.grant.id;
     let shown = list.tools.iter().enumerate().filter(|(_, tool)| policy.shows(&tool.name));
     // A newer list than the cached one may have changed a tool.

@@ -81,7 +81,7 @@ impl ValueKey {
         }
         let sealed = by_set.into_iter().filter_map(|(set, values)| {
             Some(self.seal(
-                &*set.name,
+                &set.name,
                 ValueKind::named(&set.kind)?,
                 Some(expiry(now, set.seconds)),
                 set.max,

@@ -159,10 +159,11 @@ fn grouped<'c>(
             .zip(names)
             .all(|(wanted, name)| wanted.is_none() || wanted.as_deref() == name)
         {
-            names
-                .iter_mut()
-                .zip(by)
-                .for_each(|(name, counts)| *name = if counts { name } else { None });
+            for (name, is_grouped) in names.iter_mut().zip(by) {
+                if !is_grouped {
+                    *name = None;
+                }
+            }
             groups
                 .entry((step.map(|step| start - start % step), names, user_id))
                 .or_default()

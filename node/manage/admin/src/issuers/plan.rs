@@ -27,8 +27,9 @@ impl Planner<'_> {
             self.unlisted("issuer", &stored.name, remove.into());
         }
         for (name, issuer) in &wanted.issuers {
-            let kept = if prune { None } else { unlisted() };
-            let kept = kept.map(|one| (&*one.name, operations::identity(&one.settings)));
+            let kept = if prune { Vec::new() } else { Vec::from_iter(unlisted()) };
+            let kept =
+                kept.into_iter().map(|one| (&*one.name, operations::identity(&one.settings)));
             let listed = wanted.issuers.iter().filter(|(other, _)| *other < name);
             let listed = listed.map(|(name, it)| (&**name, (&*it.issuer, it.usage, &*it.audience)));
             let has_grant = |grant: &str| match wanted.grants.get(grant) {

@@ -56,7 +56,7 @@ pub(crate) async fn add(
         }
 
         let (hash, token) =
-            operations::next_token(state, &*admin.0, &*new.user, new.token_hash.as_deref())?;
+            operations::next_token(state, &admin.0, &new.user, new.token_hash.as_deref())?;
         let staff =
             RoleAssignment { user: new.user, role: new.role, token: hash, expires: expires? };
         let servers = server_names(state, &new.servers)?;

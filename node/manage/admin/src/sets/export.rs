@@ -50,7 +50,7 @@ fn config(KnownSet { name, values }: KnownSet) -> Result<(String, SetConfig), Ad
         }
         match one.expires {
             Some(expires) if config.expires.is_none() => {
-                drop(config.expiring.insert(one.value, expires))
+                drop(config.expiring.insert(one.value, expires));
             }
             _ => config.values.push(one.value),
         }

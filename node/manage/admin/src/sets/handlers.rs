@@ -176,7 +176,7 @@ pub(super) async fn add(
         });
         // The state checks this too, but only after an approver has reviewed the change.
         (size <= limits::SET_VALUES)
-            .then(|| (values.len(), set.add(&actor, &key, (checked.kind, checked.until), &values)))
+            .then(|| (values.len(), set.add(&actor, &key, checked.kind, checked.until, &values)))
     };
     let (changed, commands) =
         respond::blocking(seal).await?.ok_or(AdminApiError::Full(operations::SET_LIMIT))?;

@@ -97,7 +97,7 @@ fn split_value(json: &[u8]) -> Option<(ScalarField<'_>, &[u8])> {
         }
     }
     let (json, after) = json.split_at_checked(length)?;
-    if length <= 0 {
+    if length == 0 {
         return None;
     }
     Some((ScalarField { json, has_escape }, after))

@@ -59,7 +59,8 @@ pub(super) fn check(
     let is_member = |name: &str| status.members.values().any(|one| one.peer.name == name);
     let absent = bootstrap.members().filter(|(name, _)| !is_member(name));
     // Once the cluster has formed, a listed node that is no member was removed on purpose.
-    let awaited = if admitted < bootstrap.nodes.len() { absent } else { None };
+    let awaited =
+        if admitted < bootstrap.nodes.len() { Vec::from_iter(absent) } else { Vec::new() };
     let remedy = match probe.cluster.read(State::two_person) == TwoPersonMode::Everything {
         true => {
             "put an approved token from `tollbook cluster token` into its \
@@ -67,7 +68,7 @@ pub(super) fn check(
         }
         false => "start it, and see its process log",
     };
-    found.extend(awaited.map(|(name, _)| {
+    found.extend(awaited.into_iter().map(|(name, _)| {
         let message = format!("node `{name}` of `bootstrap.nodes` has not joined; {remedy}");
         Diagnosis::error("peers", message)
     }));

@@ -183,7 +183,7 @@ pub async fn restore(
     // Always close the node, because its threads hold files in a directory that may be removed
     // again.
 
-    let restored = take_over(&alone, genesis, backup, choices, &*sealed, now).await;
+    let restored = take_over(&alone, genesis, backup, choices, &sealed, now).await;
     alone.close().await;
     let restored = restored?;
     making.finish(config, &keys)?;

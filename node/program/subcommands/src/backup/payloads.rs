@@ -97,7 +97,7 @@ fn copy(
 ) -> Result<(), CreateError> {
     let mut held = PayloadFiles::open(root);
     let mut run: Vec<PayloadRef> = Vec::new();
-    let mut told: _ = None;
+    let mut told = None;
     for record in Records::open(root, records.start).map_err(|source| io_error(root, source))? {
         let (index, record) = record.map_err(BackupError::from)?;
         if index >= records.end {

@@ -80,7 +80,7 @@ impl Alphabet {
 
 impl FormatIndex {
     fn new(is_v2: bool) -> Self {
-        let second_list = if is_v2 { &SECOND_LIST[..] } else { &[] };
+        let second_list = if is_v2 { SECOND_LIST } else { &[] };
         let prefixed = FIRST_LIST.iter().chain(second_list);
         let marked = if is_v2 { MARKED.iter() } else { [].iter() };
         let mut sorted: Vec<TokenFormat> = prefixed

@@ -275,10 +275,9 @@ impl Tape<'_> {
         let bit = key_bit(quoted.as_bytes());
         if content == StringContent::Escaped {
             self.here.keys = SORT_KEYS;
-        } else if self.may_have(bit) {
-            if !is_new_key(self.text, &self.nodes, self.here.node, quoted) {
-                return None;
-            }
+        } else if self.may_have(bit) && !is_new_key(self.text, &self.nodes, self.here.node, quoted)
+        {
+            return None;
         }
         self.here.keys |= bit;
         self.string(content, start, cursor.at);
@@ -319,10 +318,10 @@ impl Tape<'_> {
             if left.count as usize > self.limits.object_keys {
                 return None;
             }
-            if left.count > COMPARED_KEYS_MAX || left.keys == SORT_KEYS {
-                if !has_each_key_once(self.text, &self.nodes, left.node) {
-                    return None;
-                }
+            if (left.count > COMPARED_KEYS_MAX || left.keys == SORT_KEYS)
+                && !has_each_key_once(self.text, &self.nodes, left.node)
+            {
+                return None;
             }
         }
         let next = narrow(self.nodes.len());

@@ -84,10 +84,8 @@ fn document<'t, S: Simd>(
             value: text.get(start as usize..cursor.at as usize)?,
         });
         is_closed = !cursor.take(b',');
-        if is_closed {
-            if !cursor.take(b'}') {
-                return None;
-            }
+        if is_closed && !cursor.take(b'}') {
+            return None;
         }
     }
 }

@@ -57,8 +57,10 @@ pub(super) enum FieldFormat {
 
 impl FieldFormat {
     fn of(key: Value<'_>, within: Within) -> Self {
-        let as_str = if within == Within::Structured { None } else { key.as_str().as_deref() };
-        match as_str {
+        if within == Within::Structured {
+            return Self::Any;
+        }
+        match key.as_str().as_deref() {
             Some("uri" | "src") => Self::Uri,
             Some("blob" | "lastModified" | "role" | "audience") => Self::Fixed,
             Some("data") if within == Within::Content => Self::Fixed,

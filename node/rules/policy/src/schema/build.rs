@@ -313,7 +313,7 @@ impl<'d> SchemaBuilder<'d> {
             if let Some(value) = default
                 && !required.contains(&*name.exact)
             {
-                properties.defaults.push((at, value.index()));
+                properties.defaults.insert(at, value.index());
             }
             properties.named.push((name, at));
         }

@@ -84,7 +84,7 @@ pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
 pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
     let mut raised = SmallVec::<[_; 2]>::new();
     for sum in sums(packed, now) {
-        if sum.total <= 0 {
+        if sum.total == 0 {
             return None;
         }
         if labels.iter().any(|label| label.as_bytes() == sum.label) {

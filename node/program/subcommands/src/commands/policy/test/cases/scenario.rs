@@ -87,6 +87,11 @@ impl<'d> CaseReader<'d> {
         })
     }
 
+    /// Reports `fault` unless the value at `at` meets a requirement.
+    fn require(&mut self, is_met: bool, at: Value<'d>, fault: &str) -> Option<()> {
+        if is_met { Some(()) } else { self.or_error(None, at, fault) }
+    }
+
     /// Returns `read`, and reports `fault` if it is `None`.
     fn or_error<T>(&mut self, read: Option<T>, at: Value<'d>, fault: &str) -> Option<T> {
         if read.is_none() {
