@@ -261,7 +261,7 @@ impl Bridge {
                 }
             }
             ServerMessage::Response(_) => self.tell(&message, &value, "").await,
-            ServerMessage::Rubbish(_) => self.refuse("not one JSON-RPC message per line").await,
+            ServerMessage::Invalid(_) => self.refuse("not one JSON-RPC message per line").await,
         }
     }
 

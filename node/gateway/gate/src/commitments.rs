@@ -107,7 +107,7 @@ pub(crate) struct ReplyEvidence {
 
 impl WantedEvidence {
     /// Reads the policy's audit settings for a call. Without a policy, the defaults apply.
-    pub(crate) fn by(policy: Option<&PolicyStack>, tool: Option<&ToolCall<'_>>) -> Self {
+    pub(crate) fn of_call(policy: Option<&PolicyStack>, tool: Option<&ToolCall<'_>>) -> Self {
         let rule = policy.map(|policy| policy.capture(tool.map(|tool| &*tool.name)));
         let rule = rule.unwrap_or_default();
         let Some(tool) = tool else {
@@ -206,7 +206,7 @@ impl Committers {
         within: Duration,
     ) -> Result<Option<([u8; 32], Ciphertext)>, Refusal> {
         let (grant, call) = ids;
-        let mut wanted = WantedEvidence::by(None, None);
+        let mut wanted = WantedEvidence::of_call(None, None);
         wanted.rule.capture = Some(Capture::Arguments);
         let committer = self.of_call(grant, call, &wanted, within).await?;
         Ok(committer.and_then(|committer| {

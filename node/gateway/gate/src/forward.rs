@@ -221,7 +221,7 @@ pub(crate) async fn pass(
         return opened.follow(answer).await.map_err(unrecorded);
     }
     if call.asker().id.is_none() {
-        return Box::pin(tell(gateway, grant, call, send_by, answer)).await;
+        return Box::pin(forward_one_way(gateway, grant, call, send_by, answer)).await;
     }
     let exchange = Exchange::new(gateway, grant, &call).await;
     let hello =
@@ -274,7 +274,7 @@ pub(crate) async fn pass(
 /// Forwards a message that gets no response: a notification, a response to a server's request, or
 /// the end of a session. Clients treat anything but an empty 202 for a message as the end of their
 /// connection, so they get that, whatever the server said.
-async fn tell(
+async fn forward_one_way(
     gateway: &Arc<Gateway>,
     grant: &Grant,
     call: Call,

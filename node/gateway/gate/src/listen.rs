@@ -171,14 +171,14 @@ async fn serve(
         return;
     }
     let Some(tls) = &gateway.door.tls() else {
-        return speak(gateway, stream, Some(source), None, sso).await;
+        return serve_http(gateway, stream, Some(source), None, sso).await;
     };
     // The TLS handshake has the same timeout as the request headers.
     let handshake = shake_hands(&gateway, tls, stream, sso.is_some());
     match tokio::time::timeout(gateway.deadlines().head, handshake).await {
         Ok(Ok(Some(stream))) => {
             let certificate = client_certificate(&stream).map(Arc::new);
-            speak(Arc::clone(&gateway), stream, Some(source), certificate, sso).await;
+            serve_http(Arc::clone(&gateway), stream, Some(source), certificate, sso).await;
         }
         Ok(Err(error)) => {
             if let Some(fault) = certificate_fault(&error) {
@@ -216,7 +216,7 @@ async fn shake_hands(
 }
 
 /// Serves HTTP on a connection. Without a `source`, it is from a peer that forwards a request.
-pub(crate) async fn speak<S>(
+pub(crate) async fn serve_http<S>(
     gateway: Arc<Gateway>,
     stream: S,
     source: Option<IpAddr>,
@@ -267,7 +267,7 @@ pub(crate) async fn speak<S>(
             connection.await
         }
     };
-    if let Some((kind, why)) = findings.why() {
+    if let Some((kind, why)) = findings.rejection() {
         gateway.door.unread(kind, why);
     }
     if let Err(error) = ended {
@@ -293,7 +293,7 @@ pub fn peers(gateway: Arc<Gateway>) -> PeerStreamHandler {
     Arc::new(move |_from, channel| {
         let gateway = Arc::clone(&gateway);
         Box::pin(async move {
-            speak(gateway, session_routing::connection(channel), None, None, None).await;
+            serve_http(gateway, session_routing::connection(channel), None, None, None).await;
         })
     })
 }

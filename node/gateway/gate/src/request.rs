@@ -36,7 +36,7 @@ use crate::issuers::JwtRejection;
 use crate::limits::Share;
 use crate::read::{self, Received, RejectedMessage};
 use crate::record::ledger::{AdmissionError, Admitted, Reserved};
-use crate::session_routing::{self, issuer, pass_on, whose};
+use crate::session_routing::{self, issuer, owning_node, pass_on};
 use crate::trace::OpenTrace;
 use crate::{boxed, client_tokens, outage_check};
 
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
     if let Some(client) = inbound.hook {
         return Box::pin(hook::handle(gateway, &grant, client, *inbound, answer)).await;
     }
-    if let Some(other) = whose(gateway, &grant, &inbound).await {
+    if let Some(other) = owning_node(gateway, &grant, &inbound).await {
         return Box::pin(pass_on(gateway, &grant, other, *inbound, None, answer)).await;
     }
     let received = read::read(gateway, &grant, &mut inbound).await;

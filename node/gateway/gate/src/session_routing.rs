@@ -98,7 +98,11 @@ enum RoutingTarget {
 }
 
 /// The other node that a request is for, if it is not for this one.
-pub(crate) async fn whose(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<u32> {
+pub(crate) async fn owning_node(
+    gateway: &Gateway,
+    grant: &Grant,
+    inbound: &Inbound,
+) -> Option<u32> {
     let sought = sought(gateway, grant, inbound)?;
     find(gateway, sought).await
 }
@@ -328,7 +332,7 @@ pub(crate) async fn pass_on(
         let place = Arc::clone(&gateway.places.passed_on).try_acquire_owned();
         let _place = place.map_err(|_none_free| Refusal::Busy)?;
         let request = whole(gateway, grant, inbound, read, &mut asker).await?;
-        let response = ask(gateway, owner, request).await?;
+        let response = send_to_node(gateway, owner, request).await?;
         give(gateway, response, &mut answer).await
     };
     let passed = tokio::select! {
@@ -377,7 +381,7 @@ async fn whole(
     match inspect(&body) {
         ServerMessage::Request { id, .. } => asker.id = Some(id),
         ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
-        ServerMessage::Rubbish(_) => {}
+        ServerMessage::Invalid(_) => {}
     }
     let of_server = |server: ServerId| format!("/mcp/{}/", Uuid::from_bytes(server.0));
     let path = inbound.aggregate.map(|all| all.path().to_owned());
@@ -394,7 +398,7 @@ async fn whole(
     Ok(request)
 }
 
-async fn ask(
+async fn send_to_node(
     gateway: &Gateway,
     owner: u32,
     request: Request<Full<Bytes>>,

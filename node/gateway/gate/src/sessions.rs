@@ -55,7 +55,7 @@ pub struct Sessions {
     /// Server requests that clients may respond to.
     pub(crate) asked: RecentRequests<()>,
     /// The cancellation tokens of calls that their clients may cancel.
-    pub(crate) called_off: RecentRequests<CancellationToken>,
+    pub(crate) cancellation: RecentRequests<CancellationToken>,
     /// Calls whose response a server may still deliver on another stream.
     pub(crate) owed: Owed,
     /// Calls that are held until they are approved.
@@ -82,7 +82,7 @@ impl Sessions {
             key,
             asked: RecentRequests::up_to(PENDING_REQUESTS_MAX),
             // Its entries end with their calls, so `limits.calls` bounds it.
-            called_off: RecentRequests::up_to(usize::MAX),
+            cancellation: RecentRequests::up_to(usize::MAX),
             owed: Owed::default(),
             waiting: WaitingCalls::new(),
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),

@@ -226,7 +226,7 @@ impl PlotArea {
             }
             is_on = ms.is_some();
         }
-        format!("<path {} d=\"{path}\"/>\n", look(curve))
+        format!("<path {} d=\"{path}\"/>\n", stroke_attributes(curve))
     }
 }
 
@@ -237,14 +237,14 @@ fn key(curves: &[Curve], out: &mut String) {
         let name = escaped(&curve.name);
         *out += &format!(
             "<path {} d=\"M{left} 37h22\"/><text x=\"{}\" y=\"41\">{name}</text>\n",
-            look(curve),
+            stroke_attributes(curve),
             left + 28.0
         );
         left += 52.0 + 7.0 * curve.name.chars().count() as f64;
     }
 }
 
-fn look(curve: &Curve) -> String {
+fn stroke_attributes(curve: &Curve) -> String {
     let colour = curve.colour.number();
     let dashed = if curve.is_dashed { " d" } else { "" };
     format!("class=\"c{dashed}\" style=\"stroke:var(--c{colour})\"")

@@ -140,10 +140,10 @@ impl LoadConnection {
     /// Checks that the last response is a successful one to the request with this ID.
     pub(crate) fn check_response(
         &mut self,
-        heard: &ResponseDetails,
+        response: &ResponseDetails,
         id: &str,
     ) -> Result<(), CallFault> {
-        self.known.check_response(heard.status, &self.message, id)
+        self.known.check_response(response.status, &self.message, id)
     }
 
     /// Whether the next request can be sent on it.
@@ -152,7 +152,7 @@ impl LoadConnection {
     }
 
     /// Sends a request and reads up to the response to `id`.
-    pub(crate) async fn ask(&mut self, request: &EncodedRequest, id: &str) -> SendResult {
+    pub(crate) async fn round_trip(&mut self, request: &EncodedRequest, id: &str) -> SendResult {
         self.message.clear();
         match self.wire.send(request.bytes()).await {
             Ok(()) => {}
@@ -160,29 +160,29 @@ impl LoadConnection {
             Err(Unsent::Part) => return SendResult::Fault(CallFault::Broken),
         }
         match self.hear(id).await {
-            Ok(heard) => SendResult::Heard(heard),
+            Ok(response) => SendResult::Heard(response),
             Err(fault) => SendResult::Fault(fault),
         }
     }
 
     async fn hear(&mut self, id: &str) -> Result<ResponseDetails, CallFault> {
         let head = self.wire.head().await?;
-        let mut heard = ResponseDetails {
+        let mut response = ResponseDetails {
             status: head.status,
             session: head.session,
             before: 0,
             timing: head.timing,
         };
         if head.is_events {
-            heard.before = self.read_events(id, &mut heard.timing).await?;
-            return Ok(heard);
+            response.before = self.read_events(id, &mut response.timing).await?;
+            return Ok(response);
         }
         while self.wire.more(&mut self.message).await? {
             if self.message.len() > ANSWER_BYTES_MAX {
                 return Err(CallFault::TooLarge);
             }
         }
-        Ok(heard)
+        Ok(response)
     }
 
     /// Reads a stream up to the response, and returns how many messages preceded it. Requests from
@@ -208,7 +208,7 @@ impl LoadConnection {
                     }
                     ServerMessage::Notification { .. }
                     | ServerMessage::Request { .. }
-                    | ServerMessage::Rubbish(_) => false,
+                    | ServerMessage::Invalid(_) => false,
                 };
                 // If no response comes, the stream's last message is checked in its place.
                 self.message = message;

@@ -224,7 +224,7 @@ fn goes(run: &LoadRun, tell: &mut dyn FnMut(&LoadProgress)) {
         return;
     }
     let at = clock::now().saturating_sub(run.begin());
-    let recent = run.look();
+    let recent = run.take_recent();
     // Latencies mixed from two endpoints are meaningless.
     let is_one = run.sites().len() == 1;
     let millis = |us: Option<f64>| if is_one { us.map(|us| us / 1_000.0) } else { None };
@@ -251,7 +251,7 @@ async fn prepare(
     // Choose from the last endpoint's tools, because a gateway lists only those that it allows.
     let chooses = contacts.last().ok_or(LoadTestError::Url(TargetError::Scheme))?;
     let chosen = chooses.choose(&asked.call)?;
-    let server = |one: &ProbedEndpoint| (one.place.shown(), one.speech.revision.name().to_owned());
+    let server = |one: &ProbedEndpoint| (one.place.shown(), one.factory.revision.name().to_owned());
     tell(&LoadProgress::Begins {
         called: chosen.name().to_owned(),
         is_tool: chosen.is_tool(),
@@ -378,7 +378,7 @@ fn measured(
         name: name.map(str::to_owned),
         url: site.contact.place.shown(),
         server: site.contact.server.clone(),
-        revision: site.contact.speech.revision.name().to_owned(),
+        revision: site.contact.factory.revision.name().to_owned(),
         called: site.called.clone(),
         total: LoadSummary::of(&slices),
         faults: seen.collect(),

@@ -132,7 +132,7 @@ impl LoadPlan {
         let plan = |endpoint| {
             let mut spans: Vec<LoadPeriod> = Vec::new();
             for (stage, rate) in (0..).zip(&stages) {
-                let mine = (0..turns).filter(|turn| whose(*turn, endpoints) == endpoint);
+                let mine = (0..turns).filter(|turn| endpoint_of_turn(*turn, endpoints) == endpoint);
                 for at in mine {
                     let before = spans.last().map_or(0, |span| span.first + span.calls);
                     let begin = (stage * turns + at) * turn;
@@ -248,7 +248,7 @@ impl Iterator for Schedule<'_> {
 
 /// The endpoint that has this turn. Every other round reverses the order, so that a gradual
 /// slowdown affects both equally.
-fn whose(turn: u64, endpoints: u64) -> u64 {
+fn endpoint_of_turn(turn: u64, endpoints: u64) -> u64 {
     let round = turn / endpoints;
     let place = turn % endpoints;
     if round.is_multiple_of(2) { place } else { endpoints - 1 - place }

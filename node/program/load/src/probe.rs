@@ -42,7 +42,7 @@ pub struct LoadCall {
 /// An endpoint that has been probed successfully.
 pub(crate) struct ProbedEndpoint {
     pub(crate) place: ResolvedEndpoint,
-    pub(crate) speech: RequestFactory,
+    pub(crate) factory: RequestFactory,
     pub(crate) token: Option<BearerHeader>,
     /// The server's name and version, as it reports them.
     pub(crate) server: String,
@@ -74,7 +74,7 @@ struct InitializedSession {
 
 /// A probing connection, with its session and request counter.
 struct ProbeConnection {
-    line: LoadConnection,
+    connection: LoadConnection,
     session: LoadSession,
     asked: u64,
 }
@@ -97,12 +97,12 @@ impl ChosenRequest {
 impl LoadSession {
     /// Starts a session on a connection, if the revision has sessions.
     pub(crate) async fn begin(
-        line: &mut LoadConnection,
-        speech: &RequestFactory,
+        connection: &mut LoadConnection,
+        factory: &RequestFactory,
     ) -> Result<Self, CallFault> {
-        match speech.revision.era() {
+        match factory.revision.era() {
             Era::Modern => Ok(Self::default()),
-            Era::Legacy => Ok(begin(line, speech).await?.session),
+            Era::Legacy => Ok(begin(connection, factory).await?.session),
         }
     }
 
@@ -112,46 +112,46 @@ impl LoadSession {
     }
 
     /// A request as it is sent in this session.
-    pub(crate) fn letter(&self, template: &RequestTemplate) -> EncodedRequest {
-        template.letter(self.id.as_ref())
+    pub(crate) fn encode(&self, template: &RequestTemplate) -> EncodedRequest {
+        template.encode(self.id.as_ref())
     }
 
     /// Ends the session. This is best effort, since servers also expire sessions.
-    pub(crate) async fn end(self, line: &mut LoadConnection, template: &RequestTemplate) {
+    pub(crate) async fn end(self, connection: &mut LoadConnection, template: &RequestTemplate) {
         if let Some(id) = &self.id {
-            let farewell = template.farewell(id);
-            drop(tokio::time::timeout(LEAVE_WITHIN, line.ask(&farewell, "")).await);
+            let request = template.delete_session(id);
+            drop(tokio::time::timeout(LEAVE_WITHIN, connection.round_trip(&request, "")).await);
         }
     }
 }
 
 async fn begin(
-    line: &mut LoadConnection,
-    speech: &RequestFactory,
+    connection: &mut LoadConnection,
+    factory: &RequestFactory,
 ) -> Result<InitializedSession, CallFault> {
     let params = json!({
-        "protocolVersion": speech.revision.name(),
+        "protocolVersion": factory.revision.name(),
         "capabilities": {},
         "clientInfo": client(),
     });
-    let initialize = speech.request("initialize", &params, &HeaderParams::default(), 0);
-    let mut request = initialize.letter(None);
+    let initialize = factory.request("initialize", &params, &HeaderParams::default(), 0);
+    let mut request = initialize.encode(None);
     let id = request.number(0);
-    let heard = match line.ask(&request, id.text()).await {
-        SendResult::Heard(heard) => heard,
+    let response = match connection.round_trip(&request, id.text()).await {
+        SendResult::Heard(response) => response,
         SendResult::Fault(fault) => return Err(fault),
         SendResult::Not => return Err(CallFault::Broken),
     };
-    check_response(heard.status, line.message(), id.text())?;
-    let session = LoadSession { id: heard.session };
-    let answer: Value = serde_json::from_slice(line.message()).unwrap_or_default();
-    line.settle().await?;
+    check_response(response.status, connection.message(), id.text())?;
+    let session = LoadSession { id: response.session };
+    let answer: Value = serde_json::from_slice(connection.message()).unwrap_or_default();
+    connection.settle().await?;
     let agreed = text_at(&answer, "/result/protocolVersion");
     let revision = agreed.and_then(Version::of).ok_or(CallFault::Unreadable)?;
-    let initialized = speech.of(revision).notification("notifications/initialized");
-    match line.ask(&session.letter(&initialized), "").await {
-        SendResult::Heard(heard) if heard.status.is_success() => line.settle().await?,
-        SendResult::Heard(heard) => return Err(CallFault::Status(heard.status)),
+    let initialized = factory.of(revision).notification("notifications/initialized");
+    match connection.round_trip(&session.encode(&initialized), "").await {
+        SendResult::Heard(response) if response.status.is_success() => connection.settle().await?,
+        SendResult::Heard(response) => return Err(CallFault::Status(response.status)),
         SendResult::Fault(fault) => return Err(fault),
         SendResult::Not => return Err(CallFault::Broken),
     }
@@ -180,7 +180,7 @@ impl ProbedEndpoint {
         let bearer = token.as_ref().map(BearerHeader::header);
         let (path, host) = place.target().map_err(LoadTestError::Url)?;
         let mut contact = Self {
-            speech: RequestFactory::new(path, host, bearer),
+            factory: RequestFactory::new(path, host, bearer),
             place,
             token,
             server: String::new(),
@@ -195,8 +195,8 @@ impl ProbedEndpoint {
 
     async fn meet(&mut self, revision: Option<Version>) -> Result<(), LoadTestError> {
         if revision.is_none_or(|revision| revision.era() == Era::Modern) {
-            let mut talk = self.talk().await?;
-            match self.list(&mut talk).await {
+            let mut probe = self.connect().await?;
+            match self.list(&mut probe).await {
                 // A stateless server may respond without knowing this revision, so check
                 // `resultType`.
                 Ok(first) if revision.is_some() || text_at(&first, "/resultType").is_some() => {
@@ -205,17 +205,17 @@ impl ProbedEndpoint {
                     return Ok(());
                 }
                 Err(fault) if revision.is_some() || wants_token(fault) => {
-                    return Err(self.refused(fault, &talk));
+                    return Err(self.refused(fault, &probe));
                 }
                 Ok(_) | Err(_) => {}
             }
         }
         // The newest revision with sessions, unless one was asked for.
         let wanted = revision.unwrap_or(Version::V2025_11_25);
-        self.speech = self.speech.of(wanted);
-        let mut talk = self.talk().await?;
-        let begun = begin(&mut talk.line, &self.speech).await;
-        let begun = begun.map_err(|fault| self.refused(fault, &talk))?;
+        self.factory = self.factory.of(wanted);
+        let mut probe = self.connect().await?;
+        let begun = begin(&mut probe.connection, &self.factory).await;
+        let begun = begun.map_err(|fault| self.refused(fault, &probe))?;
         if revision.is_some_and(|wanted| wanted != begun.revision) {
             return Err(LoadTestError::Revision {
                 url: self.place.shown(),
@@ -223,31 +223,31 @@ impl ProbedEndpoint {
                 agreed: begun.revision.name(),
             });
         }
-        self.speech = self.speech.of(begun.revision);
+        self.factory = self.factory.of(begun.revision);
         self.server = name_of(&begun.server);
-        talk.session = begun.session;
-        let listed = self.list(&mut talk).await;
-        listed.map_err(|fault| self.refused(fault, &talk))?;
-        let template = self.speech.notification("");
-        talk.session.end(&mut talk.line, &template).await;
+        probe.session = begun.session;
+        let listed = self.list(&mut probe).await;
+        listed.map_err(|fault| self.refused(fault, &probe))?;
+        let template = self.factory.notification("");
+        probe.session.end(&mut probe.connection, &template).await;
         Ok(())
     }
 
-    async fn talk(&self) -> Result<ProbeConnection, LoadTestError> {
-        let line = self.place.connect(ConnectionReuse::Yes).await;
-        let line =
-            line.map_err(|source| LoadTestError::Connect { url: self.place.shown(), source })?;
-        Ok(ProbeConnection { line, session: LoadSession::default(), asked: 0 })
+    async fn connect(&self) -> Result<ProbeConnection, LoadTestError> {
+        let connection = self.place.connect(ConnectionReuse::Yes).await;
+        let connection = connection
+            .map_err(|source| LoadTestError::Connect { url: self.place.shown(), source })?;
+        Ok(ProbeConnection { connection, session: LoadSession::default(), asked: 0 })
     }
 
     /// Reads the list of tools; returns the first page's result.
-    async fn list(&mut self, talk: &mut ProbeConnection) -> Result<Value, CallFault> {
+    async fn list(&mut self, probe: &mut ProbeConnection) -> Result<Value, CallFault> {
         self.tools.clear();
         let mut first = Value::Null;
         let mut params = json!({});
         for _ in 0..PAGES_MAX {
-            let list = self.speech.request(TOOLS_LIST, &params, &self.arguments, 0);
-            let mut page = talk.ask(&list).await?;
+            let list = self.factory.request(TOOLS_LIST, &params, &self.arguments, 0);
+            let mut page = probe.round_trip(&list).await?;
             self.arguments.note(&page);
             let result = page.get_mut("result").map(Value::take).unwrap_or_default();
             let tools = result.get("tools").and_then(Value::as_array);
@@ -264,14 +264,17 @@ impl ProbedEndpoint {
         Ok(first)
     }
 
-    fn refused(&self, fault: CallFault, talk: &ProbeConnection) -> LoadTestError {
+    fn refused(&self, fault: CallFault, probe: &ProbeConnection) -> LoadTestError {
         let url = self.place.shown();
         if let CallFault::Status(status) = fault
             && is_about_token(status)
         {
             return LoadTestError::Token { url, status };
         }
-        LoadTestError::Answer { url, said: said(fault, talk.line.message(), self.token.as_ref()) }
+        LoadTestError::Answer {
+            url,
+            said: describe_fault(fault, probe.connection.message(), self.token.as_ref()),
+        }
     }
 
     /// Chooses the request to repeat.
@@ -328,7 +331,7 @@ impl ProbedEndpoint {
 
     /// The request that the load repeats.
     pub(crate) fn template(&self, chosen: &ChosenRequest, bytes: usize) -> RequestTemplate {
-        self.speech.request(chosen.method, &chosen.params, &self.arguments, bytes)
+        self.factory.request(chosen.method, &chosen.params, &self.arguments, bytes)
     }
 
     /// Makes one call, and says how long it took in nanoseconds.
@@ -339,21 +342,21 @@ impl ProbedEndpoint {
         within: Duration,
     ) -> Result<u64, LoadTestError> {
         let tried = async {
-            let mut talk = self.talk().await?;
-            let begun = LoadSession::begin(&mut talk.line, &self.speech).await;
-            talk.session = begun.map_err(|fault| self.refused(fault, &talk))?;
+            let mut probe = self.connect().await?;
+            let begun = LoadSession::begin(&mut probe.connection, &self.factory).await;
+            probe.session = begun.map_err(|fault| self.refused(fault, &probe))?;
             let began = now();
-            let answered = talk.ask(template).await;
+            let answered = probe.round_trip(template).await;
             let took = now().saturating_sub(began);
             if let Err(fault) = answered
                 && !(call.accept_errors && matches!(fault, CallFault::Error | CallFault::ToolError))
             {
                 return Err(LoadTestError::FirstCall {
                     url: self.place.shown(),
-                    said: said(fault, talk.line.message(), self.token.as_ref()),
+                    said: describe_fault(fault, probe.connection.message(), self.token.as_ref()),
                 });
             }
-            talk.session.end(&mut talk.line, template).await;
+            probe.session.end(&mut probe.connection, template).await;
             Ok(took)
         };
         let tried = tokio::time::timeout(within, tried).await;
@@ -362,18 +365,18 @@ impl ProbedEndpoint {
 }
 
 impl ProbeConnection {
-    async fn ask(&mut self, template: &RequestTemplate) -> Result<Value, CallFault> {
+    async fn round_trip(&mut self, template: &RequestTemplate) -> Result<Value, CallFault> {
         self.asked += 1;
-        let mut request = self.session.letter(template);
+        let mut request = self.session.encode(template);
         let id = request.number(self.asked);
-        let heard = match self.line.ask(&request, id.text()).await {
-            SendResult::Heard(heard) => heard,
+        let response = match self.connection.round_trip(&request, id.text()).await {
+            SendResult::Heard(response) => response,
             SendResult::Fault(fault) => return Err(fault),
             SendResult::Not => return Err(CallFault::Broken),
         };
-        check_response(heard.status, self.line.message(), id.text())?;
-        let answer = serde_json::from_slice(self.line.message());
-        self.line.settle().await?;
+        check_response(response.status, self.connection.message(), id.text())?;
+        let answer = serde_json::from_slice(self.connection.message());
+        self.connection.settle().await?;
         answer.map_err(|_| CallFault::Unreadable)
     }
 }
@@ -383,7 +386,7 @@ fn wants_token(fault: CallFault) -> bool {
 }
 
 /// Describes a fault, with the server's error message if there is one.
-fn said(fault: CallFault, message: &[u8], token: Option<&BearerHeader>) -> String {
+fn describe_fault(fault: CallFault, message: &[u8], token: Option<&BearerHeader>) -> String {
     match words(message, token.map(BearerHeader::secret)) {
         Some(words) => format!("{fault}: {words}"),
         None => fault.to_string(),

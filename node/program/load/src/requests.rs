@@ -66,9 +66,9 @@ impl RequestFactory {
 
     /// A copy that uses another revision.
     pub(crate) fn of(&self, revision: Version) -> Self {
-        let mut speech = self.clone();
-        speech.revision = revision;
-        speech
+        let mut factory = self.clone();
+        factory.revision = revision;
+        factory
     }
 
     /// Builds a request. `arguments` says which arguments the tool wants copied into headers;
@@ -157,7 +157,7 @@ impl RequestTemplate {
     }
 
     /// The request as it is sent in a session, if there is one.
-    pub(crate) fn letter(&self, session: Option<&HeaderValue>) -> EncodedRequest {
+    pub(crate) fn encode(&self, session: Option<&HeaderValue>) -> EncodedRequest {
         let mut bytes = self.above("POST", session, self.len());
         bytes.extend_from_slice(self.head.as_bytes());
         let id_at = bytes.len();
@@ -169,7 +169,7 @@ impl RequestTemplate {
     }
 
     /// The `DELETE` request that ends a session.
-    pub(crate) fn farewell(&self, session: &HeaderValue) -> EncodedRequest {
+    pub(crate) fn delete_session(&self, session: &HeaderValue) -> EncodedRequest {
         let bytes = self.above("DELETE", Some(session), 0);
         let id_at = bytes.len();
         EncodedRequest { bytes, id_at }
@@ -239,15 +239,15 @@ mod tests {
     fn template(revision: Version, name: &str, bytes: usize) -> RequestTemplate {
         let host = HeaderValue::from_static("shelf.example");
         let params = json!({ "name": name, "arguments": {} });
-        let speech = RequestFactory::new("/mcp", host, None).of(revision);
-        speech.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
+        let factory = RequestFactory::new("/mcp", host, None).of(revision);
+        factory.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
     }
 
     /// The headers and body of the request for a call.
     fn sent(template: &RequestTemplate, call: u64) -> (String, String) {
-        let mut letter = template.letter(None);
-        letter.number(call);
-        let text = String::from_utf8(letter.bytes().to_vec()).expect("text");
+        let mut request = template.encode(None);
+        request.number(call);
+        let text = String::from_utf8(request.bytes().to_vec()).expect("text");
         let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
         (head.to_owned(), body.to_owned())
     }

@@ -122,10 +122,10 @@ impl LoadRun {
     }
 
     /// Takes the statistics collected since the previous call.
-    pub(crate) fn look(&self) -> RecentTally {
+    pub(crate) fn take_recent(&self) -> RecentTally {
         let mut recent = RecentTally::default();
         for tally in &self.tallies {
-            tally.lock().look(&mut recent);
+            tally.lock().take_recent(&mut recent);
         }
         recent
     }

@@ -72,7 +72,7 @@ pub fn cells(figures: &LoadSummary) -> [String; 8] {
 
 /// How calls were made, and for how long.
 pub fn setup(report: &LoadReport) -> String {
-    let mut parts = how(&report.setup);
+    let mut parts = describe_setup(&report.setup);
     parts.insert(1, format!("for {} s", digits(report.seconds)));
     if report.stopped {
         parts.push("ended early".to_owned());
@@ -80,7 +80,7 @@ pub fn setup(report: &LoadReport) -> String {
     parts.join(", ")
 }
 
-fn how(setup: &Setup) -> Vec<String> {
+fn describe_setup(setup: &Setup) -> Vec<String> {
     let pace = match (setup.pace.as_str(), setup.rate) {
         ("steady", Some((from, _))) => format!("{} calls per second", digits(from)),
         ("steps", Some((from, to))) => {
@@ -164,7 +164,7 @@ pub fn unlike(one: &LoadReport, other: &LoadReport) -> Vec<String> {
             unlike.push(format!("{what}: {one}, and {other}"));
         }
     };
-    let of = |report: &LoadReport| how(&report.setup).join(", ");
+    let of = |report: &LoadReport| describe_setup(&report.setup).join(", ");
     compare("load pattern", of(one), of(other));
     let bytes =
         |report: &LoadReport| format!("{} bytes", digits(report.setup.request_bytes as f64));

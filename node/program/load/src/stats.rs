@@ -112,7 +112,7 @@ impl LoadTally {
     }
 
     /// Moves the statistics collected since the previous call into `all`.
-    pub(crate) fn look(&mut self, all: &mut RecentTally) {
+    pub(crate) fn take_recent(&mut self, all: &mut RecentTally) {
         all.right += self.recent.right;
         all.failed += self.recent.failed;
         all.times.add(&self.recent.times);

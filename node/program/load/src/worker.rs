@@ -60,7 +60,7 @@ struct DueQueue {
 /// A connection and its session. Either may be missing.
 #[derive(Default)]
 pub(crate) struct OpenConnection {
-    line: Option<LoadConnection>,
+    connection: Option<LoadConnection>,
     session: Option<(LoadSession, EncodedRequest)>,
 }
 
@@ -158,7 +158,7 @@ impl EndpointWorker {
 
     /// Makes one call after another until there are no more.
     async fn serve(self: Arc<Self>, mut open: OpenConnection) {
-        if open.line.is_none() && self.site().plan.calls().is_some() {
+        if open.connection.is_none() && self.site().plan.calls().is_some() {
             // Meanwhile another connection may take the call that this one is opened for.
             self.make_ready(&mut open).await;
             let mut queue = self.queue.lock();
@@ -166,21 +166,21 @@ impl EndpointWorker {
         }
         while let Some(due) = self.next().await {
             let called = timeout(self.site().within, self.call(&mut open, &due)).await;
-            let message = open.line.as_ref().map_or(&[][..], LoadConnection::message);
+            let message = open.connection.as_ref().map_or(&[][..], LoadConnection::message);
             match called.unwrap_or(Err(CallFault::Late)) {
-                Ok((heard, check_response)) => {
-                    if let Some(timing) = heard.timing {
+                Ok((response, check_response)) => {
+                    if let Some(timing) = response.timing {
                         self.run.tally(self.thread, self.site).steps.record(timing);
                     }
                     match check_response {
-                        Ok(()) => self.right(&due, message.len(), heard.before),
+                        Ok(()) => self.right(&due, message.len(), response.before),
                         Err(fault) => self.failed(&due, fault, message),
                     }
                     self.settle(&mut open).await;
                 }
                 Err(fault) => {
                     self.failed(&due, fault, message);
-                    open.line = None;
+                    open.connection = None;
                     if fault == CallFault::NoConnection {
                         sleep(RECONNECT_PAUSE).await;
                     }
@@ -189,8 +189,8 @@ impl EndpointWorker {
         }
         if let Some((session, _)) = open.session.take().filter(|(session, _)| session.has_id()) {
             drop(timeout(SETTLE_WITHIN, self.connect(&mut open)).await);
-            if let Some(line) = &mut open.line {
-                session.end(line, &self.site().template).await;
+            if let Some(connection) = &mut open.connection {
+                session.end(connection, &self.site().template).await;
             }
         }
     }
@@ -259,26 +259,27 @@ impl EndpointWorker {
     ) -> Result<(ResponseDetails, Result<(), CallFault>), CallFault> {
         for _ in 0..TRIES {
             self.open(open).await?;
-            let (Some(line), Some((_, request))) = (&mut open.line, &mut open.session) else {
+            let (Some(connection), Some((_, request))) = (&mut open.connection, &mut open.session)
+            else {
                 break;
             };
             let id = request.number(due.number);
-            let heard = match line.ask(request, id.text()).await {
-                SendResult::Heard(heard) => heard,
+            let response = match connection.round_trip(request, id.text()).await {
+                SendResult::Heard(response) => response,
                 SendResult::Fault(fault) => return Err(fault),
                 SendResult::Not => {
-                    open.line = None;
+                    open.connection = None;
                     continue;
                 }
             };
-            let check_response = line.check_response(&heard, id.text());
-            if heard.status == StatusCode::NOT_FOUND {
+            let check_response = connection.check_response(&response, id.text());
+            if response.status == StatusCode::NOT_FOUND {
                 // The server has forgotten the session.
                 open.session = None;
             }
             let is_accepted = self.site().accept_errors
                 && matches!(check_response, Err(CallFault::Error | CallFault::ToolError));
-            return Ok((heard, if is_accepted { Ok(()) } else { check_response }));
+            return Ok((response, if is_accepted { Ok(()) } else { check_response }));
         }
         Err(CallFault::NoConnection)
     }
@@ -287,16 +288,16 @@ impl EndpointWorker {
     async fn make_ready(&self, open: &mut OpenConnection) {
         drop(timeout(self.site().within, self.open(open)).await);
         if self.site().kept == ConnectionReuse::No {
-            open.line = None;
+            open.connection = None;
         }
     }
 
     /// Connects, unless there is a connection.
     async fn connect(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
-        if open.line.as_mut().is_none_or(|line| !line.is_open()) {
+        if open.connection.as_mut().is_none_or(|connection| !connection.is_open()) {
             let LoadEndpoint { contact, kept, .. } = self.site();
             let connected = contact.place.connect(*kept).await;
-            open.line = Some(connected.map_err(|_refused| CallFault::NoConnection)?);
+            open.connection = Some(connected.map_err(|_refused| CallFault::NoConnection)?);
         }
         Ok(())
     }
@@ -305,9 +306,9 @@ impl EndpointWorker {
     async fn open(&self, open: &mut OpenConnection) -> Result<(), CallFault> {
         let site = self.site();
         self.connect(open).await?;
-        if let (Some(line), None) = (&mut open.line, &open.session) {
-            let session = LoadSession::begin(line, &site.contact.speech).await?;
-            let request = session.letter(&site.template);
+        if let (Some(connection), None) = (&mut open.connection, &open.session) {
+            let session = LoadSession::begin(connection, &site.contact.factory).await?;
+            let request = session.encode(&site.template);
             open.session = Some((session, request));
         }
         Ok(())
@@ -315,13 +316,13 @@ impl EndpointWorker {
 
     /// Makes the connection ready for the next call, or closes it.
     async fn settle(&self, open: &mut OpenConnection) {
-        let Some(line) = &mut open.line else {
+        let Some(connection) = &mut open.connection else {
             return;
         };
-        let is_settled =
-            line.is_settled() || matches!(timeout(SETTLE_WITHIN, line.settle()).await, Ok(Ok(())));
+        let is_settled = connection.is_settled()
+            || matches!(timeout(SETTLE_WITHIN, connection.settle()).await, Ok(Ok(())));
         if !is_settled || self.site().kept == ConnectionReuse::No {
-            open.line = None;
+            open.connection = None;
         }
     }
 

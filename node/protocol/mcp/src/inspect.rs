@@ -5,7 +5,7 @@
 //! could be mistaken for a protocol key. Otherwise a server could show the gateway a notification
 //! and the client a result or a denied input request. Deeper content affects no decision here:
 //! duplicate keys, out-of-range numbers and lone surrogates are left to the client, and the bytes
-//! pass unchanged. A rejected message is [`ServerMessage::Rubbish`] and must not be forwarded.
+//! pass unchanged. A rejected message is [`ServerMessage::Invalid`] and must not be forwarded.
 //!
 //! Some clients treat the ID `"1"` or `1.0` as `1`. So on a call's response stream, a response that
 //! does not have exactly the call's ID must not be forwarded either.
@@ -39,7 +39,7 @@ pub enum ServerMessage {
     },
     Response(RpcResponse),
     /// A malformed or ambiguous message.
-    Rubbish(InvalidServerMessage),
+    Invalid(InvalidServerMessage),
 }
 
 /// The parts of a JSON-RPC response that the gateway acts on.
@@ -115,7 +115,7 @@ impl RpcResponse {
 
 /// Classifies one message from an upstream server: a JSON body, or the data of an event.
 pub fn inspect(message: &[u8]) -> ServerMessage {
-    read(message).unwrap_or_else(ServerMessage::Rubbish)
+    read(message).unwrap_or_else(ServerMessage::Invalid)
 }
 
 /// A fast path of [`inspect`] for a strictly parsed message. Returns `None` unless the message is a

@@ -93,7 +93,7 @@ impl std::fmt::Debug for ServerRequestFilter {
 
 impl ServerRequestFilter {
     /// Decides by the request's method.
-    pub fn by(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+    pub fn allowing(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(allows)))
     }
 

@@ -127,7 +127,7 @@ fn message(bytes: &[u8]) {
     if let Some(usual) = ResultReader::default().read(bytes).and_then(classify_simple_response) {
         assert_eq!(ServerMessage::Response(usual), seen);
     }
-    if let ServerMessage::Rubbish(_) = seen {
+    if let ServerMessage::Invalid(_) = seen {
         return;
     }
     let text = from_utf8(bytes).expect("a message is text");
@@ -151,6 +151,6 @@ fn message(bytes: &[u8]) {
             assert_eq!(id.is_some(), has("id"));
             assert!(json.get("result").is_some() || has("error"));
         }
-        ServerMessage::Rubbish(_) => {}
+        ServerMessage::Invalid(_) => {}
     }
 }

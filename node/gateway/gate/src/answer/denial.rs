@@ -27,7 +27,7 @@ pub(crate) const VOID: &str = "void";
 pub(crate) const COUNTED: CallId = CallId([0; 16]);
 
 /// The first text of a denial: the rule's message or name, and the state of any approval.
-pub(crate) fn told(denial: &Denial) -> String {
+pub(crate) fn first_text(denial: &Denial) -> String {
     // Generated policies may have an empty string in place of a missing message.
     let message = denial.message.as_ref().filter(|text| !text.trim().is_empty());
     let message = message.unwrap_or(&denial.rule);

@@ -27,7 +27,7 @@ pub(crate) struct Position {
 
 impl Position {
     /// Adds this position to a response's result. Returns `None` if the response has no result.
-    pub(crate) fn tell(&self, response: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn add_to_result(&self, response: &[u8]) -> Option<Vec<u8>> {
         let value = serde_json::json!({
             "call": Uuid::from_bytes(self.call.0).to_string(),
             "log": &*self.log,
@@ -39,7 +39,7 @@ impl Position {
 
     /// Like `tell`, for an event whose data is the response.
     pub(crate) fn tell_in(&self, mut event: Event) -> Event {
-        let told = event.data.as_deref().and_then(|data| self.tell(data));
+        let told = event.data.as_deref().and_then(|data| self.add_to_result(data));
         if let Some(response) = told {
             event.raw = escape_extra_line_breaks(with_data(&event.raw, &response));
             event.data = Some(response);

@@ -441,7 +441,7 @@ fn too_large(limit: usize) -> String {
 
 fn denied(era: Era, id: &Id, texts: [&str; 2], position: Option<&Position>) -> Reply {
     let denied: Reply = reply::tool_error_of(era, id, &texts).into();
-    match position.and_then(|position| position.tell(&denied.body)) {
+    match position.and_then(|position| position.add_to_result(&denied.body)) {
         Some(told) => denied.body(told),
         None => denied,
     }
@@ -455,7 +455,7 @@ fn unanswered(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
     };
     // Without an ID, the client does not read the JSON-RPC error, so use the status.
     let status = if asker.id.is_some() { 200 } else { 504 };
-    told(asker, trouble, status, (code, &trouble.of_call()))
+    upstream_error_reply(asker, trouble, status, (code, &trouble.of_call()))
 }
 
 /// The error response for a request whose credential the server has rejected.
@@ -471,10 +471,15 @@ fn refused(id: Option<&Id>, status: u16) -> Reply {
 
 /// Like `unanswered`, for a request that is safe to retry.
 fn broken(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
-    told(asker, trouble, 502, (reply::UPSTREAM, &trouble.to_string()))
+    upstream_error_reply(asker, trouble, 502, (reply::UPSTREAM, &trouble.to_string()))
 }
 
-fn told(asker: &RequesterInfo, trouble: &UpstreamFailure, status: u16, said: (i32, &str)) -> Reply {
+fn upstream_error_reply(
+    asker: &RequesterInfo,
+    trouble: &UpstreamFailure,
+    status: u16,
+    said: (i32, &str),
+) -> Reply {
     let id = asker.id.as_ref();
     let (code, text) = said;
     let shown = if asker.era == Era::Modern { trouble.shown_status() } else { None };

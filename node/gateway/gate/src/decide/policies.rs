@@ -244,7 +244,7 @@ impl Policies {
         for (at, call) in calls.iter().enumerate() {
             let tool = call.tool();
             let rules = policy;
-            decided.kept.push(WantedEvidence::by(rules, tool.as_ref()));
+            decided.kept.push(WantedEvidence::of_call(rules, tool.as_ref()));
             let ruled = match &tool {
                 None => {
                     decided.shadows.extend(shadowed(call, Pin::Free(None)));

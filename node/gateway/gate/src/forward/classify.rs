@@ -116,7 +116,7 @@ pub(super) fn classify_buffered(
     }
     let what = match read_reply(body) {
         ServerMessage::Response(response) if exchange.answers(&response) => {
-            let told = exchange.position.as_ref().and_then(|at| at.tell(body));
+            let told = exchange.position.as_ref().and_then(|at| at.add_to_result(body));
             let body = told.map_or_else(|| body.clone(), Bytes::from);
             let evidence = exchange.commit(&body);
             let classified = classify_ending(exchange.end(response, body, evidence));
@@ -129,9 +129,9 @@ pub(super) fn classify_buffered(
         ServerMessage::Notification { .. } | ServerMessage::Request { .. } => {
             "a message that is not a response"
         }
-        ServerMessage::Rubbish(_) if body.is_empty() => "an empty body",
-        ServerMessage::Rubbish(_) if body.trim_ascii_start().starts_with(b"<") => "an HTML page",
-        ServerMessage::Rubbish(rubbish) => what(rubbish),
+        ServerMessage::Invalid(_) if body.is_empty() => "an empty body",
+        ServerMessage::Invalid(_) if body.trim_ascii_start().starts_with(b"<") => "an HTML page",
+        ServerMessage::Invalid(invalid) => describe_invalid(invalid),
     };
     exchange.note(UpstreamFailure::unreadable(what)).into()
 }
@@ -260,8 +260,8 @@ pub(super) fn classify_ending(ending: Ending) -> ClassifiedResponse {
 }
 
 /// Describes why a message cannot be forwarded.
-pub(super) fn what(rubbish: InvalidServerMessage) -> &'static str {
-    match rubbish {
+pub(super) fn describe_invalid(invalid: InvalidServerMessage) -> &'static str {
+    match invalid {
         InvalidServerMessage::Crowded => "a message with too many fields",
         InvalidServerMessage::DuplicateKey => "a message with a duplicate key",
         InvalidServerMessage::MistakableKey(_) => {

@@ -34,7 +34,7 @@ use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, with_ca
 
 use self::decode::{encoding, without_mark};
 use self::sent::SentParts;
-use super::classify::{ClassifiedResponse, what};
+use super::classify::{ClassifiedResponse, describe_invalid};
 use super::send::{route, server_name};
 use super::stream::Ending;
 use crate::answer::position::Position;
@@ -113,7 +113,7 @@ pub(super) enum ReceivedResponse {
 struct Cancellable<'a> {
     gateway: &'a Gateway,
     key: RequestKey,
-    called_off: CancellationToken,
+    cancellation: CancellationToken,
 }
 
 impl<'a> Exchange<'a> {
@@ -219,7 +219,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Whether the policy allows the client to use this method.
-    pub(super) fn opens(&self, method: &str) -> bool {
+    pub(super) fn allows_method(&self, method: &str) -> bool {
         self.policy
             .as_ref()
             .is_some_and(|policy| matches!(policy.method(method), MethodDecision::Allow(_)))
@@ -255,9 +255,9 @@ impl<'a> Exchange<'a> {
     }
 
     /// Returns some seconds after the client has cancelled its request.
-    pub(super) async fn called_off(&self) {
+    pub(super) async fn cancelled_by_client(&self) {
         match &self.open {
-            Some(open) => open.called_off.cancelled().await,
+            Some(open) => open.cancellation.cancelled().await,
             None => std::future::pending().await,
         }
     }
@@ -301,7 +301,7 @@ impl<'a> Exchange<'a> {
             biased;
             came = exchange => came,
             () = answer.gone(), if hangs_up => Err(ClassifiedResponse::cancelled()),
-            () = self.called_off() => Err(ClassifiedResponse::cancelled()),
+            () = self.cancelled_by_client() => Err(ClassifiedResponse::cancelled()),
             () = self.locked() => Err(ClassifiedResponse::locked()),
             // The drain period has ended, so the outcome is unknown.
             () = self.gateway.health.cut.cancelled() => Err(ClassifiedResponse::cut()),
@@ -491,7 +491,9 @@ impl<'a> Exchange<'a> {
             ResponseReadError::Undecodable(_) => {
                 UpstreamFailure::unreadable("corrupt compressed data")
             }
-            ResponseReadError::Unreadable(fault) => UpstreamFailure::unreadable(what(*fault)),
+            ResponseReadError::Unreadable(fault) => {
+                UpstreamFailure::unreadable(describe_invalid(*fault))
+            }
             ResponseReadError::Upgraded => {
                 UpstreamFailure::unreadable("a switch to another protocol")
             }
@@ -549,15 +551,15 @@ fn call_timeout(gateway: &Gateway, grant: &Grant) -> Duration {
 
 impl<'a> Cancellable<'a> {
     fn new(gateway: &'a Gateway, key: RequestKey) -> Self {
-        let called_off = CancellationToken::new();
-        gateway.sessions.called_off.put(key.clone(), called_off.clone());
-        Self { gateway, key, called_off }
+        let cancellation = CancellationToken::new();
+        gateway.sessions.cancellation.put(key.clone(), cancellation.clone());
+        Self { gateway, key, cancellation }
     }
 }
 
 impl Drop for Cancellable<'_> {
     fn drop(&mut self) {
-        drop(self.gateway.sessions.called_off.take(&self.key));
+        drop(self.gateway.sessions.cancellation.take(&self.key));
     }
 }
 
@@ -566,13 +568,13 @@ impl Drop for Cancellable<'_> {
 pub(super) fn call_off(gateway: &Arc<Gateway>, grant: &Grant, session: Option<&Session>, id: &Id) {
     // Without a session, neither the gateway nor the server can tell whose request this ID means.
     let key = session.map(|session| RequestKey::new(grant.id, session, id.meaning()));
-    let Some(called_off) = key.and_then(|key| gateway.sessions.called_off.take(&key)) else {
+    let Some(cancellation) = key.and_then(|key| gateway.sessions.cancellation.take(&key)) else {
         return;
     };
     let cut = gateway.health.cut.clone();
     gateway.tasks.spawn(async move {
         let moment = tokio::time::sleep(CANCEL_WAIT);
         cut.run_until_cancelled(moment).await.unwrap_or_default();
-        called_off.cancel();
+        cancellation.cancel();
     });
 }

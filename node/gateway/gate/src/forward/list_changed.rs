@@ -46,7 +46,7 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     /// Reads the subscriptions of `call`. A GET subscribes to all lists.
-    pub(super) fn by(gateway: &Gateway, grant: &Grant, call: &Call) -> Self {
+    pub(super) fn of_call(gateway: &Gateway, grant: &Grant, call: &Call) -> Self {
         let message = call.message();
         let wants = |list: &&ListKind| message.is_none_or(|m| m.subscribes_to(list.wanted));
         Self { lists: LISTS.iter().filter(wants).collect(), decisions: decisions(gateway, grant) }
@@ -85,7 +85,7 @@ impl Subscriptions {
 /// Adds the tools' `listChanged` capability to an `initialize` response, if the policy lets such
 /// notifications through.
 pub(super) fn announced(exchange: &Exchange<'_>, answer: &[u8]) -> Option<Vec<u8>> {
-    let may_hear = exchange.opens(LISTEN) || exchange.policy().is_some_and(is_silent);
+    let may_hear = exchange.allows_method(LISTEN) || exchange.policy().is_some_and(is_silent);
     may_hear.then(|| with_changing_tools(answer)).flatten()
 }
 
@@ -115,7 +115,8 @@ pub(crate) async fn opens_notices(gateway: &Gateway, grant: &Grant, call: &Call)
 /// `None` if it is not about a list that the client may request.
 pub(super) fn own_notice(exchange: &Exchange<'_>, method: &str) -> Option<String> {
     let list = LISTS.iter().find(|list| list.notice == method)?;
-    (list.method == TOOLS_LIST || exchange.opens(list.method)).then(|| notice(exchange, method))
+    (list.method == TOOLS_LIST || exchange.allows_method(list.method))
+        .then(|| notice(exchange, method))
 }
 
 /// Builds a notification. In the modern era it carries the ID of the subscribing request.

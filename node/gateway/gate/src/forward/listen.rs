@@ -59,7 +59,7 @@ pub(crate) async fn open<'a>(
     answer: &ResponseSender,
 ) -> OpenedStream<'a> {
     let began = gateway.clock.moment();
-    let wanted = Subscriptions::by(gateway, grant, &call);
+    let wanted = Subscriptions::of_call(gateway, grant, &call);
     let mut exchange = Exchange::new(gateway, grant, &call).await;
     if let Some(debt) = call.rest_of() {
         exchange.go_on(debt).await;
@@ -155,7 +155,7 @@ async fn follow(
         let Ok(mut events) = splitter.push(&data) else {
             return;
         };
-        if !exchange.opens(LISTEN) {
+        if !exchange.allows_method(LISTEN) {
             let passes = |event| without_listening(exchange, event);
             events = events.into_iter().filter_map(passes).collect();
         }
@@ -256,7 +256,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
             },
             None => ServerEvent::Drop,
         },
-        ServerMessage::Rubbish(_) => ServerEvent::Drop,
+        ServerMessage::Invalid(_) => ServerEvent::Drop,
     }
 }
 

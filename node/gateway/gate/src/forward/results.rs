@@ -84,7 +84,7 @@ pub(super) async fn deliver(
     position: Option<&Position>,
 ) -> Delivered {
     let (given, removal) = inspector.answer(&came).await;
-    let told = position.and_then(|at| at.tell(given.as_deref().unwrap_or(&came)));
+    let told = position.and_then(|at| at.add_to_result(given.as_deref().unwrap_or(&came)));
     let given = told.or(given);
     let message = given.as_deref().unwrap_or(&came);
     if let Some(removal) = removal {

@@ -154,7 +154,7 @@ pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<
 }
 
 fn may_ask(policy: PolicyStack) -> ServerRequestFilter {
-    ServerRequestFilter::by(move |method| {
+    ServerRequestFilter::allowing(move |method| {
         matches!(policy.server_request(method), MethodDecision::Allow(_))
     })
 }

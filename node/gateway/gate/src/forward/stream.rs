@@ -13,7 +13,7 @@ use tollbook_mcp::sse::{Event, Splitter, SseError, escape_extra_line_breaks};
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::headers::AcceptedFormats;
 
-use super::classify::{MISMATCHED_RESPONSE, what};
+use super::classify::{MISMATCHED_RESPONSE, describe_invalid};
 use super::exchange::Exchange;
 use super::tasks;
 use crate::answer::reply::{Reply, ResponseSender};
@@ -263,7 +263,7 @@ async fn next(
         let frame = tokio::select! {
             frame = gateway.clock.within(until, body.frame()) => frame,
             () = answer.gone(), if exchange.era() == Era::Modern => return Err(Ending::Cancelled),
-            () = exchange.called_off() => return Err(Ending::Cancelled),
+            () = exchange.cancelled_by_client() => return Err(Ending::Cancelled),
             () = gateway.health.cut.cancelled() => return Err(Ending::Cut),
             () = exchange.moved() => return Err(Ending::Resumable),
             () = exchange.locked() => return Err(Ending::Locked),
@@ -339,6 +339,6 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
             EventAction::End(event, response)
         }
         ServerMessage::Response(_) => EventAction::Odd(MISMATCHED_RESPONSE),
-        ServerMessage::Rubbish(rubbish) => EventAction::Odd(what(rubbish)),
+        ServerMessage::Invalid(invalid) => EventAction::Odd(describe_invalid(invalid)),
     }
 }

@@ -27,7 +27,7 @@ async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
     let message = event.data.as_deref().unwrap_or_default();
     // Check the policy first. Denials of requests that the client never made would only fill the
     // audit log.
-    if !exchange.opens(TASKS_GET) {
+    if !exchange.allows_method(TASKS_GET) {
         return None;
     }
     let Ok(TaskNotification { task, answer }) = inspect_task_notification(message) else {

@@ -48,13 +48,13 @@ impl IngressSettings {
     /// Warns about a request that was rejected for its request line or headers.
     pub(crate) fn refused(&self, refusal: &Refusal, head: &Parts) {
         if self.notices.is_due(refusal.label(), self.clock.moment()) {
-            let why = why(refusal, head, &self.names(), &self.base_url);
+            let why = explain(refusal, head, &self.names(), &self.base_url);
             tracing::warn!("rejected a request: {why}");
         }
     }
 }
 
-fn why(refusal: &Refusal, head: &Parts, names: &AllowedNames, base_url: &str) -> String {
+fn explain(refusal: &Refusal, head: &Parts, names: &AllowedNames, base_url: &str) -> String {
     let header = |name: &HeaderName| {
         let value = head.headers.get(name);
         value.and_then(|value| value.to_str().ok()).unwrap_or("")
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use tollbook_base::clock::Clock;
 
-    fn told(refusal: &Refusal, request: http::request::Builder) -> String {
+    fn explanation_of(refusal: &Refusal, request: http::request::Builder) -> String {
         let (head, ()) = request.body(()).unwrap().into_parts();
         let names = AllowedNames {
             hosts: vec!["localhost".to_owned()],
@@ -113,33 +113,33 @@ mod tests {
             certificate: None,
             proxies: Vec::new(),
         };
-        why(refusal, &head, &names, "http://localhost:7300")
+        explain(refusal, &head, &names, "http://localhost:7300")
     }
 
     #[test]
     fn a_warning_names_the_setting_and_the_value_to_use() {
         let host = Request::post("/mcp/x").header("Host", "mcp.shelf.example:8443");
-        let line = told(&Refusal::HostUnknown, host);
+        let line = explanation_of(&Refusal::HostUnknown, host);
         assert!(line.contains("http.allowed_hosts = [\"mcp.shelf.example\"]"), "{line}");
         let target = Request::post("http://other.example:1/").header("Host", "localhost");
-        let line = told(&Refusal::HostUnknown, target);
+        let line = explanation_of(&Refusal::HostUnknown, target);
         assert!(line.contains("allowed_hosts = [\"other.example\"]"), "{line}");
         let page = Request::post("/").header("Origin", "https://a.example:1");
-        let line = told(&Refusal::OriginForbidden, page);
+        let line = explanation_of(&Refusal::OriginForbidden, page);
         assert!(line.contains("http.allowed_origins = [\"https://a.example:1\"]"), "{line}");
         // Every sandboxed page on the internet has this origin.
         let page = Request::post("/").header("Origin", "null");
-        assert!(!told(&Refusal::OriginForbidden, page).contains("allowed_origins"));
-        let line = told(&Refusal::VersionUnsupported, Request::post("/"));
+        assert!(!explanation_of(&Refusal::OriginForbidden, page).contains("allowed_origins"));
+        let line = explanation_of(&Refusal::VersionUnsupported, Request::post("/"));
         assert!(line.contains("proxy_http_version 1.1;"), "{line}");
-        let line = told(&Refusal::PathUnknown, Request::get("/sse"));
+        let line = explanation_of(&Refusal::PathUnknown, Request::get("/sse"));
         assert!(line.contains("`/sse`") && line.contains("http://localhost:7300/mcp/"), "{line}");
     }
 
     #[test]
     fn untrusted_input_is_sanitized_and_truncated() {
         let host = format!("a\"]`\tb{}", "x".repeat(10_000));
-        let line = told(&Refusal::HostUnknown, Request::post("/").header("Host", host));
+        let line = explanation_of(&Refusal::HostUnknown, Request::post("/").header("Host", host));
         assert!(line.contains("`a]bxxx"), "{line}");
         assert!(line.len() < 500 && !line.contains('\t'), "{line}");
     }

@@ -62,7 +62,7 @@ impl ConnectionFacts {
     }
 
     /// Why hyper rejected a request by itself, if it did: a label and an explanation.
-    pub(super) fn why(&self) -> Option<(&'static str, &'static str)> {
+    pub(super) fn rejection(&self) -> Option<(&'static str, &'static str)> {
         match (self.opening.get(), self.refused.load(Ordering::Relaxed)) {
             (Some(SpokenProtocol::Tls), _) => Some((
                 "tls_unknown",

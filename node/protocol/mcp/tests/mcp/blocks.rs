@@ -28,8 +28,8 @@ fn invalid_utf8_is_rejected_with_its_position() {
             let error = parser.parse(body(invalid)).err();
             let seen = error.map(|error| (error.kind, error.at));
             assert_eq!(seen, Some((MalformedKind::NotUtf8, start.len())));
-            let rubbish = ServerMessage::Rubbish(InvalidServerMessage::NotAnObject);
-            assert_eq!(inspect(&body(invalid)), rubbish);
+            let rejected = ServerMessage::Invalid(InvalidServerMessage::NotAnObject);
+            assert_eq!(inspect(&body(invalid)), rejected);
         }
         assert!(parser.parse(body("😀".as_bytes())).is_ok());
     }
@@ -57,7 +57,7 @@ fn a_message_is_classified_alike_by_skimming_and_by_serde_json() {
         // Skimming gives up on half of a surrogate pair, which classification allows.
         let [skimmed, other] = ["a", r"\ud800"].map(|x| format!(r#"{{"x":"{x}",{fields}}}"#));
         let seen = inspect(skimmed.as_bytes());
-        assert_ne!(seen, ServerMessage::Rubbish(InvalidServerMessage::NotAnObject));
+        assert_ne!(seen, ServerMessage::Invalid(InvalidServerMessage::NotAnObject));
         assert_eq!(seen, inspect(other.as_bytes()), "{fields}");
     }
 }

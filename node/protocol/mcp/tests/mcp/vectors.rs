@@ -275,7 +275,7 @@ fn upstream_messages_are_classified_unambiguously_or_rejected() {
                 assert!(!answer.is_for(&id("77")), "{row}");
                 assert_eq!(answer.id, want, "{row}");
             }
-            ServerMessage::Rubbish(why) => {
+            ServerMessage::Invalid(why) => {
                 let name = match why {
                     InvalidServerMessage::Crowded => "crowded",
                     InvalidServerMessage::DuplicateKey => "duplicate_key",

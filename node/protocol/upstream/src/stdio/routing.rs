@@ -409,7 +409,7 @@ impl Routing {
                     reply::error(200, Some(&id), reply::UNAVAILABLE, text, None).body,
                 )
             }
-            ServerMessage::Rubbish(fault) => {
+            ServerMessage::Invalid(fault) => {
                 self.fail(&envelope, ResponseReadError::Unreadable(fault))
             }
         }

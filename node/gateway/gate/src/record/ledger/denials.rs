@@ -41,7 +41,7 @@ impl DeniedCall {
         if matches!(self.denial.by, DeniedBy::Lock(_)) {
             return Refusal::CallLocked { advice, position };
         }
-        let message = denial::told(&self.denial);
+        let message = denial::first_text(&self.denial);
         let is_pending = self.denial.reason == Some("ask") && self.denial.request.is_some();
         Refusal::Denied { message, advice, position, is_pending }
     }

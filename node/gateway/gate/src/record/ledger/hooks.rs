@@ -112,7 +112,7 @@ impl Ledger {
             return self.record_seen(grant, labels, bytes).await;
         };
         let tool = ToolCall { name: tool.into(), arguments: None };
-        let wanted = WantedEvidence::by(policy, Some(&tool));
+        let wanted = WantedEvidence::of_call(policy, Some(&tool));
         let within = self.deadlines.get().outcome;
         let committer = self.committers.of_call(grant.id, call, &wanted, within).await?;
         let mut outcome = CallOutcome {

@@ -113,7 +113,7 @@ fn a_notification_has_the_clients_own_subscription_id() {
 #[test]
 fn a_server_request_is_routed_to_a_client_that_can_respond() {
     let mut routing = Routing::new(Era::Legacy);
-    routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
+    routing.set_request_filter(ServerRequestFilter::allowing(|method| method == "roots/list"));
     let ask = r#"{"id":7,"method":"roots/list"}"#;
     assert_eq!(say(&mut routing, ask), LineRoute::Placed);
     let mut listener = listen(&mut routing);
@@ -177,7 +177,7 @@ fn pings_and_undeliverable_requests_get_an_immediate_response() {
 #[test]
 fn a_request_from_a_modern_server_is_denied_immediately() {
     let mut routing = Routing::new(Era::Modern);
-    routing.set_request_filter(ServerRequestFilter::by(|method| method == "roots/list"));
+    routing.set_request_filter(ServerRequestFilter::allowing(|method| method == "roots/list"));
     let mut one = call(&mut routing, "1", "1");
     let taken = say(&mut routing, r#"{"id":7,"method":"roots/list"}"#);
     assert!(matches!(taken, LineRoute::Answered(_)), "{taken:?}");
@@ -239,7 +239,7 @@ fn a_burst_of_notifications_costs_no_request() {
     for method in [PROGRESS, "notifications/resources/updated"] {
         for (padding, has_call) in [(0, true), (0, false), (100 << 10, true)] {
             let mut routing = Routing::new(Era::Legacy);
-            routing.set_request_filter(ServerRequestFilter::by(|_| true));
+            routing.set_request_filter(ServerRequestFilter::allowing(|_| true));
             let open = has_call.then(|| call(&mut routing, "1", "1").messages);
             let note = json!({"method": method, "params": {"text": "x".repeat(padding)}});
             let note = note.to_string();
