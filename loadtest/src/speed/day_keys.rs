@@ -62,7 +62,7 @@ pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
     println!("captured and decrypted a call: {captures}");
 
     let erased =
-        node.command(&["audit", "erase", "--user=user-0", "--to=today", "--output=json"])?;
+        node.command(&["audit", "erase", "--user=user-0", "--until=today", "--output=json"])?;
     let erased: Value = serde_json::from_str(&erased).map_err(HarnessError::of)?;
     let erased = erased.get("records").and_then(Value::as_array).map_or(0, Vec::len);
     println!("erased {erased} of one user's {} keys", size.days);

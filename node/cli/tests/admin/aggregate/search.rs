@@ -73,7 +73,8 @@ fn search_finds_the_right_tool_more_often_than_bm25_in_a_fraction_of_the_bytes()
         (name, words(&format!("{name} {text}")))
     });
     let tools = BTreeMap::from_iter(tools);
-    assert_eq!(tools.len(), 728);
+    // Nine of the 728 have definitions that MCP's schema forbids, and are left out.
+    assert_eq!(tools.len(), 719);
     let (mut hits, mut baseline, mut sizes) = ([0; 3], [0; 3], Vec::new());
     for (at, question) in lines(include_str!("questions.jsonl")).iter().enumerate() {
         let right: Vec<[String; 2]> = serde_json::from_value(question["tools"].clone()).unwrap();

@@ -15,7 +15,8 @@ use crate::tools::fixture::{ClusterFixture, always_asks, request_in, tool};
 const DESCRIPTION: &str = include_str!("../../../../manage/admin/openapi.json");
 /// Method, path and body, in an order in which each succeeds.
 const REQUESTS: &str = r#"GET /healthz; GET /readyz; GET /metrics; GET status; GET me
-GET health; GET doctor; GET doctor/production
+GET health; GET notices
+GET doctor; GET doctor/production
 GET config; POST config/reload; GET process-log; POST backup/completed
 GET openapi.json; GET session; POST session {"token":"TOKEN"}; DELETE session; POST session/links
 POST servers {"name":"t","url":"URL"}; PUT servers/t {"name":"t","url":"URL","on_change":"text"}

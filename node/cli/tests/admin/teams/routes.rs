@@ -54,7 +54,7 @@ GET second-person; GET sets; GET sign-in; GET teams; GET usage; GET policies/red
 POST policies/red.s/rehearsal {"version":"1","default":"deny"}; GET grants/red.s/clients
 POST configuration/plan {"configuration":{"team":"red"},"prune":true}; GET servers/hus
 GET policies/hus; GET grants/hus; GET sets/ids; GET sets/ids?user=ann; GET servers/red.s/tools
-GET audit/changes; GET checks; GET destinations; GET sign-ins"#;
+GET audit/changes; GET checks; GET destinations; GET sign-ins; GET notices"#;
 /// These name a foreign object. They must answer as if it did not exist.
 const ABOUT_ONE: &str = r#"GET approvals/ID; POST approvals/ID/give
 POST approvals/ID/refuse {"reason":"r"}; POST audit/calls {"filter":{"server":"NAME"}}

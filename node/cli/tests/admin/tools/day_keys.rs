@@ -162,10 +162,10 @@ fn after_an_upgrade_a_hold_covers_a_grant_that_was_revoked_under_a_former_name()
     fixture.nodes[0].restart();
     eventually(|| fixture.nodes[0].log().find("imported former users"));
     fixture.run("audit hold add case --user anna --reason inquiry", 0);
-    assert_has(&fixture.run("audit erase --grant a --to today", 6), "`case`");
-    fixture.run("audit erase --grant c --to today", 0);
+    assert_has(&fixture.run("audit erase --grant a --until today", 6), "`case`");
+    fixture.run("audit erase --grant c --until today", 0);
     fixture.run("audit hold remove case", 0);
-    let erased = fixture.json("audit erase --user anna --to today");
+    let erased = fixture.json("audit erase --user anna --until today");
     assert_eq!(erased["records"].as_array().unwrap().len(), 2);
 }
 
@@ -176,12 +176,12 @@ fn an_erasure_neither_reaches_nor_hides_another_holder_of_a_name() {
     fixture.run("user rename ann anna", 0);
     fixture.run("grant revoke s", 0);
     fixture.agent("s", &json!({})).call("a", &json!({"n": 1}));
-    for period in ["--to today", "--day today"] {
+    for period in ["--until today", "--day today"] {
         let refused = fixture.run(&format!("audit erase --grant s {period}"), 2);
         assert_has(&refused, "several users");
     }
     let other = fixture.json("user show ann")["id"].clone();
-    let erased = fixture.json("audit erase --user anna --to today");
+    let erased = fixture.json("audit erase --user anna --until today");
     assert_eq!(erased["records"].as_array().unwrap().len(), 4);
     assert_has(&erased["warnings"].to_string(), other.as_str().unwrap());
 }
@@ -212,7 +212,10 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
     let shown = fixture.json(&format!("user show {id}"));
     assert_eq!((&shown["name"], &shown["former_names"]), (&json!("anna"), &json!(["ann"])));
     assert_eq!(shown["grants"].as_array().unwrap().len(), 2);
-    assert_has(&fixture.run("audit erase --user ann --to today", 6), &format!("{id} (now `anna`)"));
+    assert_has(
+        &fixture.run("audit erase --user ann --until today", 6),
+        &format!("{id} (now `anna`)"),
+    );
 
     let [author, approver] = ["bob", "cat"].map(|name| fixture.user(name, "administrator").1);
     fixture.run("two-person everything", 0);
