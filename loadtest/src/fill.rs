@@ -70,12 +70,12 @@ pub(crate) fn run(asked: &Fill) -> Result<(), HarnessError> {
 }
 
 fn turn(state: &State, asked: &Fill) -> Option<Vec<Command>> {
-    let grant = state.grant_by_label(&asked.grant)?;
+    let grant = state.grants.by_label(&asked.grant)?;
     let mut commands = Vec::new();
     if state.head()?.size() >= asked.records {
         return Some(commands);
     }
-    let tool = &state.tools_of(grant.server).find(|tool| tool.offered.is_none())?.name;
+    let tool = &state.tools.of_server(grant.server).find(|tool| tool.offered.is_none())?.name;
     commands.push(intent(state, grant, tool, Decision::Deny(Cause::Default))?.1);
     for _ in 1..TURN {
         let (call, intent) = intent(state, grant, tool, Decision::Allow { charges: Vec::new() })?;
@@ -117,8 +117,8 @@ fn intent(
         grant: grant.id,
         server: grant.server,
         grant_revision: grant.revision,
-        server_revision: state.server(&grant.server)?.revision,
-        policy: Some(state.policy(grant.policy.as_ref()?)?.digest),
+        server_revision: state.servers.get(&grant.server)?.revision,
+        policy: Some(state.policies.get(grant.policy.as_ref()?)?.digest),
         client: "loadtest fill".into(),
         session: None,
         elements: vec![element],

@@ -115,13 +115,13 @@ async fn decide(node: &Node, template: &Intent) -> Result<u64, HarnessError> {
 /// The intent that the gateway would commit for a call under the grant.
 fn intent(node: &Node) -> Result<Intent, HarnessError> {
     let made = node.cluster.read(|state| {
-        let grant = state.grant_by_label(GRANT)?;
+        let grant = state.grants.by_label(GRANT)?;
         Some(Intent {
             grant: grant.id,
             server: grant.server,
             grant_revision: grant.revision,
-            server_revision: state.server(&grant.server)?.revision,
-            policy: Some(state.policy(grant.policy.as_deref()?)?.digest),
+            server_revision: state.servers.get(&grant.server)?.revision,
+            policy: Some(state.policies.get(grant.policy.as_deref()?)?.digest),
             client: "loadtest/1".into(),
             session: None,
             elements: vec![Element {
@@ -147,7 +147,7 @@ fn at(spread: &Histogram<u64>, quantile: f64) -> u64 {
 
 /// Half of the rows are counters, half are day keys.
 async fn fill(node: &Arc<Node>, rows: u64) -> Result<String, HarnessError> {
-    let grant = node.cluster.read(|state| state.grant_by_label(GRANT).map(|grant| grant.id));
+    let grant = node.cluster.read(|state| state.grants.by_label(GRANT).map(|grant| grant.id));
     let grant = grant.ok_or_else(|| HarnessError::new("the node knows no such grant".into()))?;
     let counters = (0..rows / 2 / COUNTERS).map(|part| counters(grant, part));
     let keys = (0..rows / 2).map(|day| Command::DayKeyPut {

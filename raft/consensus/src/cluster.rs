@@ -661,7 +661,7 @@ fn new_backfill<E: Engine>(
         peers.fetch(tasks),
         peers.sources(),
         backfill::limits::BYTES_PER_SECOND,
-        before(State::local_boundary),
+        before(|state| state.log.local_boundary()),
     );
-    Arc::new(backfill.deleting_only_before(before(State::pruned)))
+    Arc::new(backfill.deleting_only_before(before(|state| state.log.pruned())))
 }

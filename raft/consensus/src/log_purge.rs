@@ -132,7 +132,7 @@ impl<E: Engine> LogPurger<E> {
     /// The audit records below this index are pruned, or their payloads have expired.
     async fn deleted_before(&self) -> Option<u64> {
         let pruned =
-            read_shared_state(&self.state, |s| s.pruned().map_or(0, |pruned| pruned.before));
+            read_shared_state(&self.state, |s| s.log.pruned().map_or(0, |pruned| pruned.before));
         let engine = Arc::clone(&self.engine);
         let expired = self.away.run(move || expired_before(&*engine)).await?;
         // Expiry reports a mark that cannot be read. Any payload may have expired then.

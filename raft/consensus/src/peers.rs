@@ -74,7 +74,7 @@ impl Peers {
             return false;
         };
         let state = state.read();
-        state.is_removed(node)
+        state.cluster.is_removed(node)
     }
 
     pub(crate) fn transport(&self) -> &Arc<dyn PeerTransport> {
@@ -120,10 +120,10 @@ impl Peers {
             return Ok(());
         };
         let state = state.read();
-        if state.is_removed(node) {
+        if state.cluster.is_removed(node) {
             return Err(PeerRefusal::Removed);
         }
-        match state.starts(node) {
+        match state.cluster.last_boot(node) {
             Some((start, boot)) if header.start < start || is_copy(header, start, boot) => {
                 Err(PeerRefusal::RolledBack)
             }

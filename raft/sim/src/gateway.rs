@@ -164,7 +164,7 @@ impl Gateway {
         if self.is_initialized_for_run() {
             return;
         }
-        while self.cluster.read(|state| state.genesis().is_none()) {
+        while self.cluster.read(|state| state.cluster.genesis().is_none()) {
             drop(self.commit(&genesis).await);
             sleep(Duration::from_millis(200)).await;
         }
@@ -174,7 +174,7 @@ impl Gateway {
             }
         }
         for number in 0..workload::SERVERS {
-            let known = |state: &State| state.server(&workload::server_id(number)).is_some();
+            let known = |state: &State| state.servers.get(&workload::server_id(number)).is_some();
             while !self.cluster.read(known) {
                 let put = |state: &State| workload::server_put(state, number, &mut rng);
                 let put = self.cluster.read(put);
@@ -184,7 +184,7 @@ impl Gateway {
         }
         let named = (0..workload::POLICIES).map(workload::policy_name);
         for name in named {
-            while self.cluster.read(|state| state.policy(&name).is_none()) {
+            while self.cluster.read(|state| state.policies.get(&name).is_none()) {
                 drop(self.commit(&workload::policy_put(name.clone(), &mut rng)).await);
                 sleep(Duration::from_millis(50)).await;
             }
@@ -198,13 +198,13 @@ impl Gateway {
 
     /// Whether this node has applied the whole initialization.
     pub(crate) fn is_initialized_for_run(&self) -> bool {
-        self.cluster.read(|state| state.grant(&LAST_GRANT).is_some())
+        self.cluster.read(|state| state.grants.get(&LAST_GRANT).is_some())
     }
 
     /// Takes one step towards making a node a voter. Returns true if it is one, or was removed.
     pub(crate) async fn advance_to_voter(&self, node: u64) -> bool {
         let number = u32::try_from(node).unwrap_or(0);
-        if self.cluster.read(|state| state.is_removed(number)) {
+        if self.cluster.read(|state| state.cluster.is_removed(number)) {
             return true;
         }
         let members = self.cluster.status().members;
@@ -317,7 +317,8 @@ impl Gateway {
             }
             let now = self.cluster.read(State::now);
             let before = Micros(now.0.saturating_sub(SETTLE_US));
-            let overdue = |state: &State| state.open_calls().any(|call| call.admitted < before);
+            let overdue =
+                |state: &State| state.calls.iter_open().any(|call| call.admitted < before);
             if self.cluster.read(overdue) {
                 drop(self.commit(&workload::settle(before)).await);
             }
@@ -327,7 +328,7 @@ impl Gateway {
     async fn client(self, mut rng: Rng) {
         loop {
             sleep(Duration::from_millis(rng.between(1, 120))).await;
-            if self.cluster.read(|state| state.genesis().is_none()) {
+            if self.cluster.read(|state| state.cluster.genesis().is_none()) {
                 continue;
             }
             match rng.below(100) {
@@ -346,7 +347,8 @@ impl Gateway {
     fn live_grants(&self) -> Vec<Grant> {
         self.cluster.read(|state| {
             state
-                .grants()
+                .grants
+                .iter()
                 .filter(|grant| grant.revoked_at.is_none() && grant.id != LAST_GRANT)
                 .cloned()
                 .collect()
@@ -358,7 +360,7 @@ impl Gateway {
             // Include revoked grants, whose calls must be rejected.
             self.cluster.read(|state| {
                 let other = |grant: &&Grant| grant.id != LAST_GRANT;
-                state.grants().filter(other).cloned().collect()
+                state.grants.iter().filter(other).cloned().collect()
             })
         } else {
             self.live_grants()

@@ -51,7 +51,7 @@ impl MembershipNemesis {
         let machines: Vec<u64> = world.machines.keys().copied().collect();
         for node in machines {
             let number = u32::try_from(node).unwrap_or(0);
-            let removed = |state: &State| state.is_removed(number);
+            let removed = |state: &State| state.cluster.is_removed(number);
             if gateways.iter().any(|gateway| gateway.cluster.read(removed)) {
                 self.joining.remove(&node);
                 world.retire(node);

@@ -77,7 +77,8 @@ pub(crate) fn policy_name(number: u64) -> String {
 /// A command that creates the next revision of a server.
 pub(crate) fn server_put(state: &State, number: u64, rng: &mut Rng) -> Command {
     let id = server_id(number);
-    let name = state.server(&id).map_or_else(|| format!("server-{number}"), |s| s.name.clone());
+    let name =
+        state.servers.get(&id).map_or_else(|| format!("server-{number}"), |s| s.name.clone());
     Command::ServerPut(ServerPut {
         actor: "sim".into(),
         server: id,
@@ -86,7 +87,7 @@ pub(crate) fn server_put(state: &State, number: u64, rng: &mut Rng) -> Command {
             url: format!("http://127.0.0.1:{}/", rng.between(1000, 9999)),
             headers: Vec::new(),
         },
-        expected: state.server(&id).map_or(0, |server| server.revision),
+        expected: state.servers.get(&id).map_or(0, |server| server.revision),
     })
 }
 
@@ -158,7 +159,7 @@ pub(crate) fn limits_of(digest: PolicyDigest) -> Vec<LimitRow> {
 
 /// A new grant, or a change of one.
 pub(crate) fn grant_put(state: &State, id: GrantId, rng: &mut Rng) -> Command {
-    let expected = state.grant(&id).map_or(0, |grant| grant.revision);
+    let expected = state.grants.get(&id).map_or(0, |grant| grant.revision);
     let policy = if rng.chance(50) { None } else { Some(policy_name(rng.below(POLICIES))) };
     let owner = match rng.below(3) {
         0 => None,
@@ -203,7 +204,7 @@ fn token(rng: &mut Rng) -> TokenHash {
 
 /// A random credential command. The state does not decrypt credentials, so any bytes will do.
 pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
-    let newest = state.vault().and_then(tollbook_state::VaultRow::newest);
+    let newest = state.credentials.vault().and_then(tollbook_state::VaultRow::newest);
     let sealed = |number: u32, rng: &mut Rng| {
         let mut sealed = vec![1, 1];
         sealed.extend_from_slice(&number.to_le_bytes());
@@ -229,7 +230,7 @@ pub(crate) fn vault(state: &State, rng: &mut Rng) -> VaultCommand {
         2 => VaultCommand::CredentialRemove { actor, name, owner },
         3 => VaultCommand::OwnerRemove { actor, owner: owner.unwrap_or_default() },
         4..=5 => {
-            let old = state.credentials().take(3);
+            let old = state.credentials.iter().take(3);
             let values = old.map(|old| Resealed {
                 credential: old.id,
                 version: old.version,
@@ -267,7 +268,7 @@ pub(crate) fn rotate(grant: &Grant, now: Micros, rng: &mut Rng) -> Command {
 
 /// An intent for one or more calls, evaluated on this node's state, which may be stale.
 pub(crate) fn intent(state: &State, grant: &Grant, calls: &[CallId], rng: &mut Rng) -> Command {
-    let policy = grant.policy.as_deref().and_then(|name| state.policy(name));
+    let policy = grant.policy.as_deref().and_then(|name| state.policies.get(name));
     let limits = policy.map(|policy| limits_of(policy.digest));
     let elements =
         calls.iter().map(|call| element(*call, decide(limits.as_deref(), rng))).collect();
@@ -275,7 +276,7 @@ pub(crate) fn intent(state: &State, grant: &Grant, calls: &[CallId], rng: &mut R
         grant: grant.id,
         server: grant.server,
         grant_revision: grant.revision,
-        server_revision: state.server(&grant.server).map_or(0, |s| s.revision),
+        server_revision: state.servers.get(&grant.server).map_or(0, |s| s.revision),
         policy: policy.map(|policy| policy.digest),
         client: "sim".into(),
         session: None,
@@ -304,9 +305,9 @@ fn decide(limits: Option<&[LimitRow]>, rng: &mut Rng) -> Decision {
 
 /// An intent for one call that uses one unit of the quota of [`LAST_GRANT`].
 pub(crate) fn last_intent(state: &State, call: CallId) -> Option<Command> {
-    let grant = state.grant(&LAST_GRANT)?;
-    let policy = state.policy(LAST_POLICY)?;
-    let server = state.server(&grant.server)?;
+    let grant = state.grants.get(&LAST_GRANT)?;
+    let policy = state.policies.get(LAST_POLICY)?;
+    let server = state.servers.get(&grant.server)?;
     let charges = vec![Charge { limit: 0, amount: Some(1) }];
     Some(Command::Intent(Intent {
         grant: grant.id,

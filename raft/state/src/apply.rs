@@ -20,7 +20,7 @@ use crate::command::{
 };
 use crate::effects::{ApprovalFailure, Bound, CommandResult, Effects, Receipts, Rejection, Write};
 use crate::planted::{self, Bug};
-use crate::rows::{AppliedEntry, Membership, Row};
+use crate::rows::{AppliedEntry, MarkedRows, Membership};
 use crate::{State, codec, limits};
 
 /// The content of a Raft entry.
@@ -41,7 +41,7 @@ impl State {
     #[must_use]
     pub fn is_brief(&self, batch: &Batch) -> bool {
         // The last step of a sweep deletes the names of all pruned grants.
-        self.sweep.is_none() && batch.commands.iter().all(is_brief)
+        !self.day_keys.is_sweeping() && batch.commands.iter().all(is_brief)
     }
 
     /// Applies one entry. Never panics on what the payload holds: one bad command would stop every
@@ -55,17 +55,17 @@ impl State {
             assert!(meta.term >= last.term, "terms never go back");
         }
         self.meta.applied = Some(AppliedEntry { term: meta.term, log_index: meta.log_index });
-        let mut entry = Entry::new(meta, self.tick(meta.stamp));
-        entry.touch(Row::Meta);
-        self.note_clamp(&mut entry);
+        let mut entry = Entry::new(meta, self.advance_clock(meta.stamp));
+        entry.dirty = MarkedRows::of_applied_entry();
+        self.record_clock_lag(&mut entry);
         // Use the cluster version from before this entry, even if the entry raises it.
         let lasting = self.version() >= GARBAGE_COLLECTION;
         if lasting {
             // Collect garbage first, so that expired rows make room for new ones.
-            self.forget(&mut entry);
+            self.collect_garbage(&mut entry);
         }
         match payload {
-            Payload::Blank => self.lead(&mut entry),
+            Payload::Blank => self.record_leader(&mut entry),
             Payload::Batch(bytes) => match codec::decode_batch(bytes) {
                 Ok(batch) => self.batch(&mut entry, bytes, batch),
                 Err(error) => reject(&mut entry, bytes, Rejection::Undecodable(error)),
@@ -74,7 +74,7 @@ impl State {
             Payload::Membership(members) => self.membership(&mut entry, members),
         }
         if !lasting {
-            self.prune_counters(&mut entry);
+            self.counters.forget_expired_after_an_hour(&mut entry);
         }
         self.close_frames(&mut entry);
         self.effects(entry)
@@ -83,7 +83,7 @@ impl State {
     /// Advances the replicated time to the leader's timestamp, and by at least a microsecond. A
     /// timestamp too large for a record is ignored, or one entry could freeze all quota windows
     /// permanently.
-    fn tick(&mut self, stamp: Option<Micros>) -> Micros {
+    fn advance_clock(&mut self, stamp: Option<Micros>) -> Micros {
         let least = self.meta.now.0.saturating_add(1);
         let stamp = stamp.filter(|stamp| stamp.0 < limits::TIME_US_MAX);
         let mut t = stamp.map_or(least, |stamp| stamp.0.max(least));
@@ -97,7 +97,7 @@ impl State {
     /// Writes a `clock` record when the leader's clock falls more than a second behind the
     /// replicated time. Every entry is clamped until the clock catches up, so only the first is
     /// recorded.
-    fn note_clamp(&mut self, entry: &mut Entry) {
+    fn record_clock_lag(&mut self, entry: &mut Entry) {
         let Some(stamp) = entry.meta.stamp else {
             return;
         };
@@ -124,7 +124,7 @@ impl State {
             return reject(entry, bytes, Rejection::Sequence);
         }
         // Deduplicate before any command runs: a repeated batch must have no effects.
-        if !self.first_time(entry, batch.place) {
+        if !self.batches.record_if_new(entry, batch.place) {
             return;
         }
         let Batch { place, commands } = batch;
@@ -139,7 +139,7 @@ impl State {
                 // An identity provider sends many commands, and none changes the configuration.
                 let may_cross = !is_brief(&command) && !matches!(change, StateChange::Scim(_));
                 let before =
-                    (may_cross && self.has_pending_basis()).then(|| Box::new(self.clone()));
+                    (may_cross && self.changes.has_pending_basis()).then(|| Box::new(self.clone()));
                 let result = self.command(entry, place.into(), command);
                 if let Some(before) = before {
                     self.void_changes_crossed_since(entry, &before);
@@ -163,7 +163,7 @@ impl State {
         by: BatchProposer,
         command: Command,
     ) -> CommandResult {
-        if self.origin.is_none() && !matches!(command, Command::Genesis(_)) {
+        if self.cluster.genesis().is_none() && !matches!(command, Command::Genesis(_)) {
             return CommandResult::Rejected(Rejection::NoGenesis);
         }
         match command {
@@ -264,8 +264,8 @@ impl State {
                 let parts = OutcomeParts::new([OutcomeField::Asks(asks)]);
                 self.end_call(entry, &outcome, &parts)
             }
-            Command::List(list) => self.list(entry, &list, None),
-            Command::Refused(refused) => self.refused(entry, &refused),
+            Command::List(list) => self.record_list(entry, &list, None),
+            Command::Refused(refused) => self.record_rejections(entry, &refused),
             Command::DenialsCounted(counted) => self.denials_counted(entry, &counted),
             Command::RefusedWorkloads(refused) => self.refused_workloads(entry, &refused),
             Command::NodeStart { software, start, speaks } => {
@@ -291,7 +291,9 @@ impl State {
                 self.sealed_keys_put(entry, grant, keys, replaces).unwrap_or_else(identity)
             }
             Command::Erase { actor, grant, day } => self.erase(entry, &actor, grant, day),
-            Command::Access { actor, action, query } => self.access(entry, &actor, &action, &query),
+            Command::Access { actor, action, query } => {
+                self.record_access(entry, &actor, &action, &query)
+            }
             Command::ManifestPut { server, tools, hash } => {
                 self.manifest_put(entry, server, tools, hash)
             }
@@ -354,7 +356,9 @@ impl State {
             AdminCommand::ToolsPin { actor, server, hashes } => {
                 self.tools_pin(entry, &actor, server, hashes)
             }
-            AdminCommand::Approve { user, request, reason } if self.request(&request).is_some() => {
+            AdminCommand::Approve { user, request, reason }
+                if self.requests.get(&request).is_some() =>
+            {
                 self.decide(entry, user, &request, ApproverRuling::Approve(Some(&reason)), None)
             }
             AdminCommand::Approve { user, request, reason } => {
@@ -382,12 +386,12 @@ impl State {
     fn effects(&mut self, mut entry: Entry) -> Effects {
         let frames = entry.take_frames();
         let mut writes: Vec<Write> =
-            entry.dirty.iter().map(|row| (row.key(), self.value(row))).collect();
+            entry.dirty.iter().map(|row| (row.key(), row.value(self))).collect();
         writes.append(&mut entry.disk_writes);
         self.digest_writes(&mut writes);
         self.tracker.note(&entry);
-        for row in &entry.dirty {
-            self.add_topics(row, &mut entry.changed);
+        for row in entry.dirty.iter() {
+            row.add_topics(self, &mut entry.changed);
         }
         Effects {
             t: entry.t,
@@ -412,6 +416,8 @@ fn reject(entry: &mut Entry, bytes: &[u8], rejection: Rejection) {
 
 #[cfg(test)]
 mod tests {
+    use crate::audit::entry::Entry;
+    use crate::rows::{ClusterRow, DeclaredTable as _, row};
     use alloc::string::String;
     use alloc::vec;
     use alloc::vec::Vec;
@@ -429,11 +435,16 @@ mod tests {
         state.apply(meta, Payload::Batch(&batch))
     }
 
+    fn set_version(state: &mut State, version: u16) {
+        let cluster = ClusterRow { version, ..ClusterRow::default() };
+        row::Cluster::INSERT(state, &mut Entry::uncommitted(Micros(0)), (), cluster);
+    }
+
     /// These commands have version 1, so the test sets the cluster version to 0.
     #[test]
     fn a_batch_with_a_command_above_the_cluster_version_is_skipped() {
         let mut state = State::new();
-        state.cluster.version = 0;
+        set_version(&mut state, 0);
         let genesis = || {
             Command::Genesis(Genesis {
                 origin: "o".into(),
@@ -452,14 +463,14 @@ mod tests {
         assert_eq!(results, Some(vec![CommandResult::Rejected(rejection)]));
         // The state must equal that of a member that cannot decode the batch.
         let mut other = State::new();
-        other.cluster.version = 0;
+        set_version(&mut other, 0);
         let meta = EntryMeta { term: 1, log_index: 1, node: 1, stamp: Some(Micros(1)) };
         other.apply(meta, Payload::Batch(&[1, 1, 1, 1, 1, 255]));
         assert_eq!(state, other);
         // The same batch is applied once the cluster version is high enough.
-        state.cluster.version = 1;
+        set_version(&mut state, 1);
         let effects = apply(&mut state, 2, vec![genesis()]);
         assert_eq!(effects.rejected, None);
-        assert!(state.genesis().is_some());
+        assert!(state.cluster.genesis().is_some());
     }
 }

@@ -11,4 +11,5 @@ pub(crate) mod erasure;
 pub(crate) mod evidence;
 pub(crate) mod payloads;
 pub(crate) mod retention;
+pub(crate) mod table;
 pub(crate) mod text;

@@ -9,4 +9,5 @@ pub(crate) mod inputs;
 pub(crate) mod label_counters;
 pub(crate) mod outcome;
 pub(crate) mod quota;
+pub(crate) mod table;
 pub(crate) mod tasks;

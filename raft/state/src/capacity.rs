@@ -5,6 +5,7 @@ use alloc::collections::BTreeMap;
 use crate::approvals::changes::ChangeQueue;
 use crate::command::{LockSource, TeamObject};
 use crate::errors::{Bound, SystemLimit};
+use crate::rows::{DeclaredTable as _, row};
 use crate::{CommandResult, State};
 
 /// The share of a limit from which operators are warned.
@@ -55,15 +56,19 @@ impl State {
     fn count_lasting(&self, bound: Bound) -> usize {
         let now = self.now();
         let ended = match bound {
-            Bound::Grants => self.ended.due(|(end, _)| *end <= now).count(),
-            Bound::JoinTokens => self.join_tokens().filter(|token| token.expires <= now).count(),
-            Bound::Nodes => self.starts.len().saturating_sub(self.cluster.members.nodes.len()),
+            Bound::Grants => self.grants.ended_by(now).count(),
+            Bound::JoinTokens => {
+                self.join_tokens.iter().filter(|token| token.expires <= now).count()
+            }
+            Bound::Nodes => {
+                row::Start::count(self).saturating_sub(self.cluster.members().nodes.len())
+            }
             Bound::Staff => {
-                let expired = self.staff().filter(|role| role.expires <= now);
+                let expired = self.roles.iter().filter(|role| role.expires <= now);
                 expired.filter(|role| self.is_sso_role(&role.user)).count()
             }
             Bound::Tickets => {
-                self.console.tickets.values().filter(|ticket| ticket.until <= now).count()
+                self.tickets.rows.values().filter(|ticket| ticket.until <= now).count()
             }
             _ => 0,
         };
@@ -76,59 +81,63 @@ impl State {
         let is_access = |queue: &ChangeQueue<'_>| matches!(queue, ChangeQueue::AccessOf(_));
         let is_team = |queue: &ChangeQueue<'_>| matches!(queue, ChangeQueue::Team(_));
         match bound {
-            Bound::AccessRequests => self.queues_of_pending().filter(is_access).count(),
-            Bound::AccessRequestsOfUser => most_of_one(self.queues_of_pending().filter(is_access)),
-            Bound::Changes => {
-                self.queues_of_pending().filter(|queue| *queue == ChangeQueue::Central).count()
+            Bound::AccessRequests => self.changes.queues_of_pending().filter(is_access).count(),
+            Bound::AccessRequestsOfUser => {
+                most_of_one(self.changes.queues_of_pending().filter(is_access))
             }
-            Bound::TeamChanges => most_of_one(self.queues_of_pending().filter(is_team)),
-            Bound::Checks => self.checks.len(),
-            Bound::Counters => self.counters.len(),
+            Bound::Changes => self
+                .changes
+                .queues_of_pending()
+                .filter(|queue| *queue == ChangeQueue::Central)
+                .count(),
+            Bound::TeamChanges => most_of_one(self.changes.queues_of_pending().filter(is_team)),
+            Bound::Checks => row::Check::count(self),
+            Bound::Counters => row::Counter::count(self),
             Bound::Credentials => self.credentials.set.count,
             Bound::CredentialsBytes => self.credentials.set.bytes,
-            Bound::DayKeys => self.day_keys.len(),
-            Bound::Destinations => self.destinations.len(),
+            Bound::DayKeys => row::DayKey::count(self),
+            Bound::Destinations => row::Destination::count(self),
             Bound::GrantServers => self.highest_part_count(),
-            Bound::Grants => self.grants.len(),
-            Bound::Groups => self.oauth.groups_bytes,
-            Bound::Handles => self.handles.len(),
+            Bound::Grants => row::Grant::count(self),
+            Bound::Groups => self.sso_users.groups_bytes(),
+            Bound::Handles => row::Handle::count(self),
             Bound::StateHolders => self.holders.len(),
             Bound::HookFacts => self.hooks.highest_count(),
-            Bound::Issuers => self.issuers.len(),
-            Bound::JoinTokens => self.join_tokens.len(),
+            Bound::Issuers => row::Issuer::count(self),
+            Bound::JoinTokens => row::JoinToken::count(self),
             Bound::KnownValues | Bound::LearnedValues => self.known.count,
-            Bound::LegalHolds => self.legal_holds.len(),
+            Bound::LegalHolds => row::LegalHold::count(self),
             Bound::Locks => self.highest_lock_count(),
-            Bound::Marks => self.marks.all.len(),
-            Bound::MarksOfUser => self.highest_mark_count(),
-            Bound::Nodes => self.starts.len(),
-            Bound::Open => self.open.len(),
-            Bound::OpenPerGrant => self.open_of.values().copied().max().unwrap_or(0),
-            Bound::OwnerLabels => self.highest_label_count(),
-            Bound::OwnersWithSums => self.tools.sums.len(),
-            Bound::Policies => self.policies.len(),
+            Bound::Marks => row::Mark::count(self),
+            Bound::MarksOfUser => self.marks.highest_count(),
+            Bound::Nodes => row::Start::count(self),
+            Bound::Open => row::Open::count(self),
+            Bound::OpenPerGrant => self.calls.highest_open_count(),
+            Bound::OwnerLabels => self.labels.highest_count(),
+            Bound::OwnersWithSums => row::LabelCounters::count(self),
+            Bound::Policies => row::Policy::count(self),
             Bound::Removals => self.access.evictable.len(),
-            Bound::Requests => self.tools.requests.len(),
-            Bound::RequestsBytes => self.tools.request_bytes,
-            Bound::Rounds => self.rounds.len(),
-            Bound::ScimGroups => self.scim.groups.len(),
+            Bound::Requests => row::Request::count(self),
+            Bound::RequestsBytes => self.requests.total_bytes(),
+            Bound::Rounds => row::Round::count(self),
+            Bound::ScimGroups => row::ScimGroup::count(self),
             Bound::ScimMappedGroups => {
-                self.scim_setting().map_or(0, |setting| setting.groups.len())
+                self.scim.setting().map_or(0, |setting| setting.groups.len())
             }
-            Bound::ScimMemberships => self.scim.members.len(),
-            Bound::ScimUsers => self.scim.users.len(),
-            Bound::Servers => self.servers.len(),
+            Bound::ScimMemberships => row::ScimMember::count(self),
+            Bound::ScimUsers => row::ScimUser::count(self),
+            Bound::Servers => row::Server::count(self),
             Bound::SetValues => self.known.highest_count(),
-            Bound::Settled => self.settled.len(),
-            Bound::SignIns => self.oauth.by_end.len(),
-            Bound::SsoRulesBytes => self.sign_in_rules().map_or(0, |rules| rules.text.len()),
-            Bound::SsoUsers => self.oauth.sso_users.len(),
-            Bound::Staff => self.tools.staff.len(),
-            Bound::Teams => self.teams.descriptions.len(),
-            Bound::Tickets => self.console.tickets.len(),
+            Bound::Settled => row::Settled::count(self),
+            Bound::SignIns => self.sign_ins.count_with_codes(),
+            Bound::SsoRulesBytes => self.sso_rules.get().map_or(0, |rules| rules.text.len()),
+            Bound::SsoUsers => row::SsoUser::count(self),
+            Bound::Staff => row::Role::count(self),
+            Bound::Teams => row::Team::count(self),
+            Bound::Tickets => row::Ticket::count(self),
             Bound::TokenRows => self.credentials.oauth.count,
             Bound::TokenRowsBytes => self.credentials.oauth.bytes,
-            Bound::UsedProofs => self.senders.proofs.len(),
+            Bound::UsedProofs => row::Proof::count(self),
         }
     }
 
@@ -156,7 +165,7 @@ impl State {
         let of = |source| {
             let teams = || {
                 let locks = self.locks.all().filter(move |lock| lock.terms.source == source);
-                locks.map(|lock| self.team_of(&TeamObject::Lock(lock.terms.id)))
+                locks.map(|lock| self.teams.team_of(&TeamObject::Lock(lock.terms.id)))
             };
             teams().filter(Option::is_none).count().saturating_add(most_of_one(teams().flatten()))
         };

@@ -17,7 +17,8 @@ use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::{CheckCommand, CheckSettings, Command};
 use crate::effects::{Bound, CommandResult};
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{Rows, row, table};
 use crate::{State, limits};
 
 /// A decision point that policies can name.
@@ -30,21 +31,35 @@ pub struct ExternalCheck {
     pub settings: CheckSettings,
 }
 
-impl State {
+/// The registered external checks.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CheckTable {
+    rows: Rows<row::Check>,
+}
+
+table! {
+    Check: String => ExternalCheck, in checks.rows;
+    key: b"?" + raw_key;
+    codec: value(|check| check.name.clone());
+    kind: Check;
+    archive: Private(|_| None);
+}
+
+impl CheckTable {
     #[must_use]
-    pub fn external_check(&self, name: &str) -> Option<&ExternalCheck> {
-        self.checks.get(name)
+    pub fn get(&self, name: &str) -> Option<&ExternalCheck> {
+        self.rows.get(name)
     }
 
     /// All checks, ordered by name.
-    pub fn external_checks(&self) -> impl Iterator<Item = &ExternalCheck> {
-        self.checks.values()
+    pub fn iter(&self) -> impl Iterator<Item = &ExternalCheck> {
+        self.rows.values()
     }
 
     /// The commands that restore all checks.
     #[must_use]
-    pub fn check_commands(&self, actor: &str) -> Vec<Command> {
-        let puts = self.external_checks().map(|check| CheckCommand::Put {
+    pub fn restore_commands(&self, actor: &str) -> Vec<Command> {
+        let puts = self.iter().map(|check| CheckCommand::Put {
             actor: actor.into(),
             name: check.name.clone(),
             settings: check.settings.clone(),
@@ -56,75 +71,17 @@ impl State {
     /// Whether the command can only stop calls: it removes a check, or begins to enforce one. Any
     /// other change can let calls pass, or sends their data somewhere else.
     #[must_use]
-    pub fn narrows_check(&self, command: &CheckCommand) -> bool {
+    pub fn is_narrowed_by(&self, command: &CheckCommand) -> bool {
         let CheckCommand::Put { name, settings, .. } = command else {
             return true;
         };
-        self.external_check(name).is_some_and(|old| {
+        self.get(name).is_some_and(|old| {
             *settings == CheckSettings { is_record_only: false, ..old.settings.clone() }
         })
     }
 
-    pub(crate) fn check_command(
-        &mut self,
-        entry: &mut Entry,
-        command: CheckCommand,
-    ) -> CommandStepResult {
-        match command {
-            CheckCommand::Put { actor, name, settings, expected } => {
-                self.check_put(entry, &actor, name, settings, expected)
-            }
-            CheckCommand::Remove { actor, name } => {
-                within("actor", actor.len(), limits::NAME_BYTES)?;
-                let fields = (self.check_fields(&name), Vec::new());
-                self.checks.remove(&name).ok_or(CommandResult::NotFound)?;
-                let event = AdminEvent {
-                    actor: &actor,
-                    action: AdminAction::CheckRemove,
-                    target: &name,
-                    name: &name,
-                };
-                self.described_record(entry, event, &fields);
-                entry.touch(Row::Check(name));
-                Ok(DONE)
-            }
-        }
-    }
-
-    fn check_put(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        name: String,
-        settings: CheckSettings,
-        expected: u64,
-    ) -> CommandStepResult {
-        within("actor", actor.len(), limits::NAME_BYTES)?;
-        within("name", name.len(), SHORT_BYTES_MAX)?;
-        within("check", encode(&settings).len(), limits::CHECK_BYTES)?;
-        let old = self.external_check(&name);
-        let revision = old.map_or(0, |old| old.revision);
-        if old.is_some_and(|old| old.settings == settings) {
-            return Ok(CommandResult::Put { revision, changed: false });
-        }
-        if expected != revision {
-            return Err(CommandResult::Conflict { revision });
-        }
-        if old.is_none() && self.is_full(Bound::Checks) {
-            return Err(self.full(Bound::Checks));
-        }
-        let revision = self.next_index(entry);
-        let before = self.check_fields(&name);
-        self.checks.insert(name.clone(), ExternalCheck { name: name.clone(), revision, settings });
-        let fields = (before, self.check_fields(&name));
-        let event = AdminEvent { actor, action: AdminAction::CheckPut, target: &name, name: &name };
-        self.described_record(entry, event, &fields);
-        entry.touch(Row::Check(name));
-        Ok(CommandResult::Put { revision, changed: true })
-    }
-
-    pub(crate) fn check_fields(&self, name: &str) -> DescribedFields {
-        let Some(ExternalCheck { settings, .. }) = self.external_check(name) else {
+    pub(crate) fn fields(&self, name: &str) -> DescribedFields {
+        let Some(ExternalCheck { settings, .. }) = self.get(name) else {
             return DescribedFields::new();
         };
         let ca = settings.ca.as_ref().map(|pem| hex(&Sha256::digest(pem)));
@@ -137,5 +94,67 @@ impl State {
             ("timeout_ms", settings.timeout_ms.to_string()),
             ("max_bytes", settings.max_bytes.to_string()),
         ])
+    }
+}
+
+impl State {
+    pub(crate) fn check_command(
+        &mut self,
+        entry: &mut Entry,
+        command: CheckCommand,
+    ) -> CommandStepResult {
+        match command {
+            CheckCommand::Put { actor, name, settings, expected } => {
+                self.check_put(entry, &actor, &name, settings, expected)
+            }
+            CheckCommand::Remove { actor, name } => {
+                within("actor", actor.len(), limits::NAME_BYTES)?;
+                let fields = (self.checks.fields(&name), Vec::new());
+                self.checks.rows.remove(entry, &name).ok_or(CommandResult::NotFound)?;
+                let event = AdminEvent {
+                    actor: &actor,
+                    action: AdminAction::CheckRemove,
+                    target: &name,
+                    name: &name,
+                };
+                self.described_record(entry, event, &fields);
+                Ok(DONE)
+            }
+        }
+    }
+
+    fn check_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+        settings: CheckSettings,
+        expected: u64,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("name", name.len(), SHORT_BYTES_MAX)?;
+        within("check", encode(&settings).len(), limits::CHECK_BYTES)?;
+        let old = self.checks.get(name);
+        let revision = old.map_or(0, |old| old.revision);
+        if old.is_some_and(|old| old.settings == settings) {
+            return Ok(CommandResult::Put { revision, changed: false });
+        }
+        if expected != revision {
+            return Err(CommandResult::Conflict { revision });
+        }
+        if old.is_none() && self.is_full(Bound::Checks) {
+            return Err(self.full(Bound::Checks));
+        }
+        let revision = self.next_index(entry);
+        let before = self.checks.fields(name);
+        self.checks.rows.insert(
+            entry,
+            name.into(),
+            ExternalCheck { name: name.into(), revision, settings },
+        );
+        let fields = (before, self.checks.fields(name));
+        let event = AdminEvent { actor, action: AdminAction::CheckPut, target: name, name };
+        self.described_record(entry, event, &fields);
+        Ok(CommandResult::Put { revision, changed: true })
     }
 }

@@ -7,3 +7,4 @@ pub(crate) mod keys;
 pub(crate) mod members;
 pub(crate) mod nodes;
 pub(crate) mod recovery;
+pub(crate) mod table;

@@ -21,23 +21,93 @@ use crate::command::{
     SealedValues, SetHolder, ValueFingerprint, ValueHash, ValueSource, ValueUse,
 };
 use crate::effects::{Bound, CommandResult};
+use crate::known::table::KnownTables;
 use crate::rows::Grant;
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// As many hashes as fit in one field of a record.
 const HASHES_PER_RECORD: usize = 15;
 
-impl State {
-    /// The holder of the sets of a grant, which may have been deleted.
-    #[must_use]
-    pub fn holder_of(&self, grant: &GrantId) -> Option<SetHolder> {
-        self.grant_history(grant).map(|history| history.set_holder())
+impl KnownTables {
+    fn holder_key_put(
+        &mut self,
+        entry: &mut Entry,
+        holder: SetHolder,
+        key: HolderKey,
+    ) -> CommandStepResult {
+        if self.holder_key(holder).is_some() {
+            return Ok(UNCHANGED);
+        }
+        self.insert_key(entry, holder, key);
+        Ok(DONE)
     }
 
+    fn value_fields(
+        &self,
+        holder: SetHolder,
+        value: &KnownValue,
+        hashes: &[ValueHash],
+    ) -> DescribedFields {
+        Vec::from([
+            ("kind", value.kind.to_string()),
+            ("source", value.source.name().into()),
+            ("call", value.source.call().as_ref().map(text::call).unwrap_or_default()),
+            ("expires", describe::time(value.until)),
+            ("key", self.holder_key(holder).map(|key| hex(&key.id)).unwrap_or_default()),
+            ("values", hash_list(hashes)),
+        ])
+    }
+
+    /// The commands that recreate the sets of the holders that a restore keeps.
+    #[must_use]
+    pub fn restore_commands(&self, actor: &str, keeps: impl Fn(SetHolder) -> bool) -> Vec<Command> {
+        let full =
+            |holder| KnownCommand::SuppliedRestore(holder, ValueFingerprint::all().collect());
+        let mut commands = Vec::from_iter(self.erased_holders().map(full));
+        for (holder, key) in self.holder_keys() {
+            commands.push(KnownCommand::KeyPut(holder, key));
+            commands.push(KnownCommand::SuppliedRestore(holder, self.supplied(holder).collect()));
+            if keeps(holder) {
+                for (set, values) in self.sets_of(holder) {
+                    let mut values = Vec::from_iter(values.iter());
+                    values.sort_by_key(|(_, value)| value.added);
+                    let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
+                    commands.extend(
+                        groups.flat_map(|group| group.chunks(limits::VALUES_PUT)).filter_map(
+                            |group| {
+                                let (_, first) = group.first()?;
+                                let values = SealedValues {
+                                    holder,
+                                    key: key.id,
+                                    set: set.clone(),
+                                    kind: first.kind.clone(),
+                                    until: first.until,
+                                    max: u32::MAX,
+                                    values: group
+                                        .iter()
+                                        .map(|(hash, it)| (**hash, it.sealed.clone()))
+                                        .collect(),
+                                };
+                                Some(KnownCommand::Add {
+                                    actor: actor.into(),
+                                    source: first.source,
+                                    values,
+                                })
+                            },
+                        ),
+                    );
+                }
+            }
+        }
+        commands.into_iter().map(Command::from).collect()
+    }
+}
+
+impl State {
     /// The grants and parts that use a holder's sets. Some may have ended.
     pub fn grants_of_holder(&self, holder: SetHolder) -> impl Iterator<Item = &Grant> {
         let all = (holder, GrantId([0; 12]))..=(holder, GrantId([u8::MAX; 12]));
-        self.directory.by_holder.range(all).filter_map(|(_, id)| self.grant(id))
+        self.directory.by_holder.range(all).filter_map(|(_, id)| self.grants.get(id))
     }
 
     /// The number of values that a set with this `max` can still take from a source. Results get
@@ -54,7 +124,7 @@ impl State {
         let max = (max as usize).min(self.limit(Bound::SetValues).max);
         let of_set = if is_learned { max.div_ceil(2) } else { max };
         let in_all = self.limit(if is_learned { Bound::LearnedValues } else { Bound::KnownValues });
-        let room = of_set.saturating_sub(self.known_values(holder, set).len());
+        let room = of_set.saturating_sub(self.known.values_of(holder, set).len());
         room.min(in_all.max.saturating_sub(self.known.count))
     }
 
@@ -64,7 +134,7 @@ impl State {
         command: KnownCommand,
     ) -> CommandStepResult {
         match command {
-            KnownCommand::KeyPut(holder, key) => self.holder_key_put(entry, holder, key),
+            KnownCommand::KeyPut(holder, key) => self.known.holder_key_put(entry, holder, key),
             KnownCommand::Add { actor, source, values } => {
                 self.values_add(entry, &actor, source, values)
             }
@@ -78,11 +148,14 @@ impl State {
             }
             KnownCommand::Decide(review) => self.review_call(entry, review, None),
             KnownCommand::SuppliedReset { actor, holder } => {
-                if self.holder_key(holder).is_none() && !self.has_supplied(holder) {
+                if self.known.holder_key(holder).is_none() && !self.known.has_supplied(holder) {
                     return Err(CommandResult::NotFound);
                 }
                 let fields = (
-                    describe::single("filter_percent", self.supplied_percent(holder).to_string()),
+                    describe::single(
+                        "filter_percent",
+                        self.known.supplied_percent(holder).to_string(),
+                    ),
                     Vec::new(),
                 );
                 self.known.clear_supplied(entry, holder);
@@ -107,26 +180,15 @@ impl State {
     }
 
     /// Whether the holder exists, and is not a removed user.
-    fn is_present(&self, holder: SetHolder) -> bool {
+    fn holder_exists(&self, holder: SetHolder) -> bool {
         match holder {
             SetHolder::Shared => true,
             SetHolder::Marks => false,
-            SetHolder::User(id) => self.user(&id).is_some_and(|user| !user.names.is_empty()),
-            SetHolder::Grant(id) => self.grant(&id).is_some(),
+            SetHolder::User(id) => {
+                self.directory.get(&id).is_some_and(|user| !user.names.is_empty())
+            }
+            SetHolder::Grant(id) => self.grants.get(&id).is_some(),
         }
-    }
-
-    fn holder_key_put(
-        &mut self,
-        entry: &mut Entry,
-        holder: SetHolder,
-        key: HolderKey,
-    ) -> CommandStepResult {
-        if self.holder_key(holder).is_some() {
-            return Ok(UNCHANGED);
-        }
-        entry.touch(self.known.insert_key(holder, key));
-        Ok(DONE)
     }
 
     /// `Stale`: the holder's key was erased after the values were encrypted.
@@ -135,10 +197,10 @@ impl State {
         within("set", new.set.len().max(new.kind.len()), limits::NAME_BYTES)?;
         let longest = new.values.iter().map(|(_, sealed)| sealed.len()).max();
         within("value", longest.unwrap_or(0), limits::SEALED_VALUE_BYTES)?;
-        if !self.is_present(new.holder) {
+        if !self.holder_exists(new.holder) {
             return Err(CommandResult::NotFound);
         }
-        let key = self.holder_key(new.holder).filter(|key| key.id == new.key);
+        let key = self.known.holder_key(new.holder).filter(|key| key.id == new.key);
         key.map(drop).ok_or(CommandResult::Stale)
     }
 
@@ -150,7 +212,7 @@ impl State {
         new: SealedValues,
     ) -> CommandStepResult {
         self.check_values(&new)?;
-        let stored = self.known_values(new.holder, &new.set);
+        let stored = self.known.values_of(new.holder, &new.set);
         let more = new.values.iter().filter(|(hash, _)| !stored.contains_key(hash)).count();
         self.check_room(Bound::KnownValues, more)?;
         if more > self.room_in_set(new.holder, &new.set, new.max, ValueSource::Administrator) {
@@ -169,29 +231,32 @@ impl State {
         fingerprints: &[ValueFingerprint],
     ) -> CommandStepResult {
         self.check_values(&new)?;
-        let grant = self.grant(&id).filter(|grant| {
+        let grant = self.grants.get(&id).filter(|grant| {
             grant.revoked_at.is_none()
                 && self.lock_on(grant.server, Some(&id), None, entry.t).is_none()
         });
-        let active = grant.and_then(|grant| self.policy(grant.policy.as_ref()?));
-        if active.map(|it| it.digest) != Some(policy) || self.holder_of(&id) != Some(new.holder) {
+        let active = grant.and_then(|grant| self.policies.get(grant.policy.as_ref()?));
+        if active.map(|it| it.digest) != Some(policy)
+            || self.directory.holder_of(&id) != Some(new.holder)
+        {
             return Err(CommandResult::Stale);
         }
         let mut fingerprints = fingerprints.iter();
-        new.values
-            .retain(|_| fingerprints.next().is_some_and(|it| !self.is_supplied(new.holder, *it)));
-        Ok(self.remember(entry, GATEWAY_ACTOR, ValueSource::Result(call), new))
+        new.values.retain(|_| {
+            fingerprints.next().is_some_and(|it| !self.known.is_supplied(new.holder, *it))
+        });
+        Ok(self.add_new_values(entry, GATEWAY_ACTOR, ValueSource::Result(call), new))
     }
 
     /// Adds those of the checked values that are new, as far as there is room.
-    pub(crate) fn remember(
+    pub(crate) fn add_new_values(
         &mut self,
         entry: &mut Entry,
         actor: &str,
         source: ValueSource,
         mut new: SealedValues,
     ) -> CommandResult {
-        new.values.retain(|(hash, _)| !self.is_known(new.holder, &new.set, hash, entry.t));
+        new.values.retain(|(hash, _)| !self.known.contains(new.holder, &new.set, hash, entry.t));
         new.values.truncate(self.room_in_set(new.holder, &new.set, new.max, source));
         self.store_values(entry, actor, source, new)
     }
@@ -209,10 +274,10 @@ impl State {
         let hashes = Vec::from_iter(values.iter().map(|(hash, _)| *hash));
         for (hash, sealed) in values {
             let value = KnownValue { sealed, ..terms.clone() };
-            entry.touch(self.known.insert((holder, set.clone(), hash), value));
+            self.known.insert(entry, (holder, set.clone(), hash), value);
         }
         for hashes in hashes.chunks(HASHES_PER_RECORD) {
-            let fields = (Vec::new(), self.value_fields(holder, &terms, hashes));
+            let fields = (Vec::new(), self.known.value_fields(holder, &terms, hashes));
             let event = AdminEvent {
                 actor,
                 action: AdminAction::SetAdd,
@@ -251,31 +316,9 @@ impl State {
     ) {
         let sets = self.known.set_names().filter(|(_, set)| is_deleted(set));
         for (holder, set) in Vec::from_iter(sets.cloned()) {
-            let values = self.known_values(holder, &set).keys().copied().collect();
+            let values = self.known.values_of(holder, &set).keys().copied().collect();
             self.remove_values(entry, actor, holder, &set, values);
         }
-    }
-
-    /// Takes the known values of another state. This changes only the memory, so it is for the
-    /// replay of an archive, and never for a node.
-    pub fn take_known_values(&mut self, other: Self) {
-        self.known = other.known;
-    }
-
-    fn value_fields(
-        &self,
-        holder: SetHolder,
-        value: &KnownValue,
-        hashes: &[ValueHash],
-    ) -> DescribedFields {
-        Vec::from([
-            ("kind", value.kind.to_string()),
-            ("source", value.source.name().into()),
-            ("call", value.source.call().as_ref().map(text::call).unwrap_or_default()),
-            ("expires", describe::time(value.until)),
-            ("key", self.holder_key(holder).map(|key| hex(&key.id)).unwrap_or_default()),
-            ("values", hash_list(hashes)),
-        ])
     }
 
     /// Writes one baseline record, for the first values from `from` on. Returns the next value.
@@ -295,7 +338,7 @@ impl State {
         }
         let object =
             BaselineObject { kind: ObjectKind::Set.name(), target: &holder.target(), name: &set };
-        self.describe(entry, object, 0, &self.value_fields(holder, first, &hashes));
+        self.describe(entry, object, 0, &self.known.value_fields(holder, first, &hashes));
         all.next().map(|(id, _)| id)
     }
 
@@ -317,8 +360,9 @@ impl State {
     /// Deletes the key of a user's values. The filter of supplied values cannot be read without it,
     /// so it is filled: what the user's agents have supplied must not become known.
     pub(crate) fn erase_value_key(&mut self, entry: &mut Entry, holder: SetHolder) {
-        let stays_restricted =
-            self.version() >= RELEASE_1_1 && self.is_present(holder) && self.has_supplied(holder);
+        let stays_restricted = self.version() >= RELEASE_1_1
+            && self.holder_exists(holder)
+            && self.known.has_supplied(holder);
         self.known.erase(entry, holder);
         if stays_restricted {
             self.known.set_bits(entry, holder, ValueFingerprint::all());
@@ -327,12 +371,12 @@ impl State {
 
     /// Whether the values and the key that an intent relies on are still stored.
     pub(crate) fn is_use_current(&self, grant: &GrantId, used: &ValueUse, now: Micros) -> bool {
-        let own = self.holder_of(grant);
+        let own = self.directory.holder_of(grant);
         let is_known = |(holder, set, hash): &(SetHolder, Label, ValueHash)| {
             (*holder == SetHolder::Shared || Some(*holder) == own)
-                && self.is_known(*holder, set, hash, now)
+                && self.known.contains(*holder, set, hash, now)
         };
-        let key = || Some(self.holder_key(own?)?.id);
+        let key = || Some(self.known.holder_key(own?)?.id);
         used.known.iter().all(is_known)
             && used.supplied.as_ref().is_none_or(|(id, _)| key() == Some(*id))
     }
@@ -340,55 +384,10 @@ impl State {
     /// Runs in the entry that admits the calls, and so before any server can echo their values.
     pub(crate) fn note_supplied(&mut self, entry: &mut Entry, grant: &GrantId, used: &ValueUse) {
         if let Some((_, fingerprints)) = &used.supplied
-            && let Some(holder) = self.holder_of(grant)
+            && let Some(holder) = self.directory.holder_of(grant)
         {
             self.known.supply(entry, holder, fingerprints);
         }
-    }
-
-    /// The commands that recreate the sets of the holders that a restore keeps.
-    #[must_use]
-    pub fn set_commands(&self, actor: &str, keeps: impl Fn(SetHolder) -> bool) -> Vec<Command> {
-        let full =
-            |holder| KnownCommand::SuppliedRestore(holder, ValueFingerprint::all().collect());
-        let mut commands = Vec::from_iter(self.known.erased_holders().map(full));
-        for (holder, key) in self.holder_keys() {
-            commands.push(KnownCommand::KeyPut(holder, key));
-            commands
-                .push(KnownCommand::SuppliedRestore(holder, self.known.supplied(holder).collect()));
-            if keeps(holder) {
-                for (set, values) in self.sets_of(holder) {
-                    let mut values = Vec::from_iter(values.iter());
-                    values.sort_by_key(|(_, value)| value.added);
-                    let groups = values.chunk_by(|one, two| one.1.has_terms_of(two.1));
-                    commands.extend(
-                        groups.flat_map(|group| group.chunks(limits::VALUES_PUT)).filter_map(
-                            |group| {
-                                let (_, first) = group.first()?;
-                                let values = SealedValues {
-                                    holder,
-                                    key: key.id,
-                                    set: set.clone(),
-                                    kind: first.kind.clone(),
-                                    until: first.until,
-                                    max: u32::MAX,
-                                    values: group
-                                        .iter()
-                                        .map(|(hash, it)| (**hash, it.sealed.clone()))
-                                        .collect(),
-                                };
-                                Some(KnownCommand::Add {
-                                    actor: actor.into(),
-                                    source: first.source,
-                                    values,
-                                })
-                            },
-                        ),
-                    );
-                }
-            }
-        }
-        commands.into_iter().map(Command::from).collect()
     }
 }
 

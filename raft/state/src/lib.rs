@@ -29,7 +29,6 @@ mod known;
 mod load;
 mod locks;
 mod marks;
-mod pages;
 pub mod planted;
 mod policies;
 mod rows;
@@ -44,11 +43,6 @@ mod users;
 mod watch;
 pub mod windows;
 
-use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
-
 pub use self::calls::inputs::groups_digest;
 pub use tollbook_commands::{codec, command, errors, limits};
 
@@ -58,29 +52,72 @@ pub use self::approvals::trial::{ChangeTrial, TrialStep};
 pub use self::audit::day_keys::{DISK_ROWS, DiskDayKey, StoredDayKey};
 pub use self::audit::destinations::Destination;
 pub use self::audit::entry::EntryMeta;
-pub use self::audit::payloads::PayloadFile;
+pub use self::audit::table::PayloadFile;
 
+pub use self::access::table::AccessTables;
+pub use self::approvals::calls::RequestTable;
+pub use self::approvals::changes::ChangeTables;
+pub use self::audit::day_keys::DayKeyTables;
+pub use self::audit::destinations::DestinationTable;
+pub use self::audit::retention::LegalHoldTable;
+pub use self::audit::table::AuditLogTables;
+pub use self::audit::table::RecordCountTables;
+pub use self::calls::holders::HolderTable;
+pub use self::calls::hooks::HookFacts;
+pub use self::calls::label_counters::LabelCounterTable;
+pub use self::calls::quota::CounterTable;
+pub use self::calls::table::CallTables;
+pub use self::calls::tasks::TaskTables;
 pub use self::capacity::LimitUse;
+pub use self::checks::CheckTable;
 pub use self::checks::ExternalCheck;
-pub use self::cluster::keys::LogKeyChange;
+pub use self::cluster::joins::JoinTokenTable;
+pub use self::cluster::recovery::RecoveryTable;
 pub use self::cluster::recovery::{KnownLoss, PendingCa};
+pub use self::cluster::table::ClusterTables;
+pub use self::cluster::table::LogKeyChange;
 pub use self::dispatch::console::{TOKEN_ACTOR, link_actor};
 pub use self::dispatch::oauth::GATEWAY_ACTOR;
+pub use self::grants::indexes::GrantTable;
+pub use self::grants::issuers::IssuerTable;
 pub use self::grants::issuers::TrustedIssuer;
+pub use self::grants::parts::PartTables;
 pub use self::grants::parts::{default_prefix, is_prefix};
+pub use self::grants::senders::SenderTables;
 pub use self::known::KnownValue;
+pub use self::known::table::KnownTables;
 pub use self::locks::StoredLock;
+pub use self::locks::table::LockTable;
+pub use self::marks::MarkTable;
+pub use self::policies::active::PolicyTable;
+pub use self::policies::history::PolicyHistoryTables;
 pub use self::policies::shadows::ShadowPolicy;
+pub use self::policies::shadows::ShadowTable;
 pub use self::scim::SCIM_ACTOR;
+pub use self::scim::table::ScimTables;
+pub use self::servers::annotations::Annotations;
+pub use self::servers::credentials::CredentialTables;
 pub use self::servers::credentials::{SHARED, sealed_by};
+pub use self::servers::definitions::ServerTables;
+pub use self::servers::oauth_connections::ConnectorTables;
+pub use self::servers::software::SoftwareTable;
+pub use self::servers::tool_table::ToolTables;
+pub use self::settings::SettingTables;
 pub use self::table::{StateTable, ValueSlot};
 pub use self::teams::check::is_name_of_team;
 pub use self::teams::guardrails::StoredStack;
+pub use self::teams::table::TeamTables;
 pub use self::teams::{is_team_name, join_sso_rules, split_sso_rules};
 pub use self::topics::{Changed, Topic};
+pub use self::users::directory::UserTables;
 pub use self::users::groups::{UNKNOWN_GROUPS, is_unknown_claim};
 pub use self::users::names::{NameCollision, USER_KEYS, UserKey};
+pub use self::users::roles::RoleTables;
+pub use self::users::sign_ins::SignInTables;
+pub use self::users::sso_users::SsoUserTable;
+pub use self::users::tickets::TicketTable;
 pub use self::users::token_access::AccessOffer;
+pub use self::users::token_access::SsoRuleTables;
 pub use self::watch::AccessBasis;
 pub use apply::Payload;
 pub use command::payload_secret;
@@ -91,8 +128,8 @@ pub use effects::{
     Unauthorised, Write,
 };
 pub use load::{
-    ArchivePlace, ChangedRows, DAY_KEY_INDEX_ROWS, DayKeyIndex, HEAD_ROW, LoadError, RowId,
-    RowKind, StateLoader, digest_of_objects,
+    ChangedRows, DAY_KEY_INDEX_ROWS, DayKeyIndex, HEAD_ROW, LoadError, RowId, StateLoader,
+    digest_of_objects,
 };
 pub use rows::console::{BreakGlassUse, ChangeRequest, RequestBasis, TeamOrigin};
 pub use rows::oauth::{PROVIDER_TOKENS, client_secret, server_tokens};
@@ -100,30 +137,18 @@ pub use rows::tools::{
     ApprovalOptions, ApprovalRequest, ApprovalStatus, ApprovalTerms, NamedVotes,
 };
 pub use rows::{
-    AppliedEntry, AuditLogOrigin, Credential, FormerToken, Grant, JoinToken, JoinedNode, Member,
-    MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy, QuotaReservation,
-    RenewalLease, Server, SettledCall, SignIn, SignInRules, VaultRow,
+    AppliedEntry, ArchivePlace, AuditLogOrigin, Credential, FormerToken, Grant, JoinToken,
+    JoinedNode, Member, MemberRole, Membership, NodeBoot, OpenCall, PastRevision, Policy,
+    QuotaReservation, RenewalLease, RowKind, Server, SettledCall, SignIn, SignInRules, VaultRow,
 };
 
 use tollbook_audit::Head;
 use tollbook_commands::times;
 
-use self::audit::{baseline_cursor, day_keys};
-use self::command::{
-    CallId, DayKey, GrantId, Handle, JoinTokenId, LegalHold, ServerId, SoftwareHistory,
-};
-use self::dispatch::{console, oauth, tools};
-use self::grants::{parts, senders};
-use self::rows::{
-    AppliedSequences, CensusProgress, ClusterRow, DayKeySweep, InputRound, StateMeta,
-};
-use self::servers::annotations;
-use self::servers::credentials::CredentialTables;
-use self::table::{InlineTable, KeyTable};
-use self::users::directory;
-
-/// Identifies an input round by its grant and the handle with which the client resumes it.
-type RoundKey = (GrantId, Handle);
+use self::calls::input_rounds::RoundTable;
+use self::cluster::dedup::BatchTable;
+use self::locks::denials::DenialTable;
+use self::rows::StateMeta;
 
 /// The replicated state. Two states are equal exactly if their digests are.
 ///
@@ -131,86 +156,59 @@ type RoundKey = (GrantId, Handle);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     meta: StateMeta,
-    cluster: ClusterRow,
-    origin: Option<AuditLogOrigin>,
     /// `None` until the genesis command is applied.
     head: Option<Head>,
-    servers: StateTable<ServerId, Server>,
-    /// An index of `servers`.
-    server_names: InlineTable<String, ServerId>,
-    policies: StateTable<String, Policy>,
-    grants: StateTable<GrantId, Grant>,
-    /// An index of the grants that are not revoked.
-    grant_labels: InlineTable<String, GrantId>,
-    /// An index of `grants` by the time of their revocation or expiry, if they have one.
-    ended: KeyTable<(Micros, GrantId)>,
-    grant_indexes: grants::indexes::GrantIndexes,
-    /// The latest record sequence number of each grant that has a record.
-    gs: InlineTable<GrantId, u64>,
-    counters: InlineTable<CounterKey, u64>,
-    open: StateTable<CallId, OpenCall>,
-    /// The number of calls in `open` for each grant. No value is zero.
-    open_of: InlineTable<GrantId, usize>,
-    settled: InlineTable<CallId, SettledCall>,
-    /// An index of `settled`, oldest first.
-    settled_order: InlineTable<u64, CallId>,
-    seen: BTreeMap<(u32, u64), AppliedSequences>,
-    starts: BTreeMap<u32, NodeBoot>,
-    join_tokens: BTreeMap<JoinTokenId, JoinToken>,
-    /// Each handle with its insertion order.
-    handles: InlineTable<(GrantId, Handle), u64>,
-    /// An index of `handles`, oldest first.
-    handle_order: InlineTable<u64, (GrantId, Handle)>,
-    /// The day keys that are not encrypted yet, by grant and day; `None` for an erased key.
-    day_keys: InlineTable<(GrantId, u32), Option<DayKey>>,
-    sealed_keys: day_keys::SealedKeyTables,
-    /// The hash of each server's most recent tool list.
-    manifests: InlineTable<ServerId, [u8; 32]>,
-    software: StateTable<ServerId, SoftwareHistory>,
-    /// Each grant's `gs` at the last census that included the grant.
-    counted: InlineTable<GrantId, u64>,
-    census: Option<CensusProgress>,
-    /// The progress of an unfinished baseline.
-    baseline: Option<baseline_cursor::BaselineCursor>,
-    pruned: Option<Pruned>,
-    evicted: Option<command::Evicted>,
-    /// The progress of deleting the day keys of pruned records.
-    sweep: Option<DayKeySweep>,
-    /// Calls whose server has asked for more input.
-    rounds: StateTable<RoundKey, InputRound>,
-    /// An index of `rounds` by the time at which the server asked.
-    round_order: KeyTable<(Micros, RoundKey)>,
-    credentials: CredentialTables,
-    vault: Option<VaultRow>,
-    oauth: oauth::OAuthTables,
-    tools: tools::ToolTables,
-    console: console::ConsoleTables,
-    /// None until the setting is first changed.
-    settings: settings::SettingTables,
-    payload_file: Option<PayloadFile>,
-    destinations: StateTable<String, Destination>,
-    legal_holds: StateTable<String, LegalHold>,
-    parts: parts::PartTables,
-    shadows: StateTable<String, ShadowPolicy>,
-    senders: senders::SenderTables,
-    issuers: InlineTable<String, Arc<TrustedIssuer>>,
-    annotations: annotations::Annotations,
-    directory: directory::UserTables,
-    task_calls: StateTable<(GrantId, Handle), calls::tasks::TaskCall>,
-    hooks: calls::hooks::HookFacts,
-    holders: calls::holders::HolderTable,
-    locks: locks::table::LockTable,
-    known: known::table::KnownTables,
-    scim: scim::table::ScimTables,
-    denials: StateTable<GrantId, locks::denials::DenialCounts>,
-    log_key_changes: Vec<LogKeyChange>,
-    access: access::table::AccessTables,
-    recovery: cluster::recovery::RecoveryRow,
-    teams: teams::table::TeamTables,
-    marks: marks::MarkTable,
-    checks: StateTable<String, ExternalCheck>,
-    /// An index of `grants` by the end of their requested access.
-    access_ends: KeyTable<(Micros, GrantId)>,
+    pub cluster: ClusterTables,
+    batches: BatchTable,
+    pub join_tokens: JoinTokenTable,
+    pub recovery: RecoveryTable,
+    pub settings: SettingTables,
+
+    pub servers: ServerTables,
+    pub software: SoftwareTable,
+    pub tools: ToolTables,
+    pub connectors: ConnectorTables,
+    pub credentials: CredentialTables,
+    pub annotations: Annotations,
+    pub policies: PolicyTable,
+    pub policy_history: PolicyHistoryTables,
+    pub shadows: ShadowTable,
+    pub checks: CheckTable,
+
+    pub grants: GrantTable,
+    pub parts: PartTables,
+    pub senders: SenderTables,
+    pub issuers: IssuerTable,
+    pub directory: UserTables,
+    pub roles: RoleTables,
+    pub sso_rules: SsoRuleTables,
+    pub sso_users: SsoUserTable,
+    pub sign_ins: SignInTables,
+    pub tickets: TicketTable,
+    pub scim: ScimTables,
+    pub teams: TeamTables,
+    pub access: AccessTables,
+
+    pub calls: CallTables,
+    pub counters: CounterTable,
+    pub labels: LabelCounterTable,
+    rounds: RoundTable,
+    pub tasks: TaskTables,
+    pub hooks: HookFacts,
+    pub holders: HolderTable,
+    pub marks: MarkTable,
+    pub known: KnownTables,
+    pub locks: LockTable,
+    denials: DenialTable,
+    pub requests: RequestTable,
+    pub changes: ChangeTables,
+
+    pub log: AuditLogTables,
+    pub record_counts: RecordCountTables,
+    pub day_keys: DayKeyTables,
+    pub destinations: DestinationTable,
+    pub legal_holds: LegalHoldTable,
+
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
     tracker: load::changed_rows::RowTracker,
@@ -237,55 +235,11 @@ impl State {
         self.meta.now
     }
 
-    /// The members, as the newest membership entry has them.
-    #[must_use]
-    pub fn members(&self) -> &Membership {
-        &self.cluster.members
-    }
-
-    /// The highest node ID ever assigned, which is the number of nodes ever admitted.
-    #[must_use]
-    pub const fn highest_node(&self) -> u32 {
-        self.cluster.highest
-    }
-
-    /// Whether this node ID belongs to a former member. IDs are never reused, so a peer that
-    /// presents it must not be trusted.
-    #[must_use]
-    pub fn is_removed(&self, node: u32) -> bool {
-        let is_member = self.cluster.members.nodes.iter().any(|m| m.node == node);
-        !is_member && (node < self.cluster.removed_below || self.cluster.removed.contains(&node))
-    }
-
-    /// The start count and boot ID of a node's latest start; `None` if it has never started, or was
-    /// removed.
-    #[must_use]
-    pub fn starts(&self, node: u32) -> Option<(u64, u64)> {
-        self.started(node).map(|start| (start.start, start.boot))
-    }
-
-    /// The node's latest start record.
-    #[must_use]
-    pub fn started(&self, node: u32) -> Option<&NodeBoot> {
-        self.starts.get(&node)
-    }
-
     /// The cluster version. Only commands up to this version are applied, and a binary that does
     /// not support it must stop.
     #[must_use]
     pub fn version(&self) -> u16 {
-        self.cluster.version
-    }
-
-    /// The C2SP verifier key of the audit log's signing key; `None` before genesis.
-    #[must_use]
-    pub fn log_key(&self) -> Option<&str> {
-        self.cluster.log_key.as_deref()
-    }
-
-    /// All join tokens, ordered by ID. Used and expired tokens are retained for a while.
-    pub fn join_tokens(&self) -> impl Iterator<Item = &JoinToken> {
-        self.join_tokens.values()
+        self.cluster.version()
     }
 
     /// Counts changes of membership and log key, and recoveries, since genesis.
@@ -294,76 +248,10 @@ impl State {
         self.meta.epoch
     }
 
-    /// The audit log's identity, from its first record; `None` before genesis.
-    #[must_use]
-    pub fn genesis(&self) -> Option<&AuditLogOrigin> {
-        self.origin.as_ref()
-    }
-
     /// The end of the audit log; none before genesis.
     #[must_use]
     pub fn head(&self) -> Option<&Head> {
         self.head.as_ref()
-    }
-
-    /// How far nodes may have pruned the audit log.
-    #[must_use]
-    pub fn pruned(&self) -> Option<&Pruned> {
-        self.pruned.as_ref()
-    }
-
-    /// A grant by its ID, including revoked and expired grants.
-    #[must_use]
-    pub fn grant(&self, id: &GrantId) -> Option<&Grant> {
-        self.grants.get(id)
-    }
-
-    /// The one grant of this label that is not revoked.
-    #[must_use]
-    pub fn grant_by_label(&self, label: &str) -> Option<&Grant> {
-        self.grant_labels.get(label).and_then(|id| self.grants.get(id))
-    }
-
-    /// All grants, ordered by id.
-    pub fn grants(&self) -> impl Iterator<Item = &Grant> {
-        self.grants.values()
-    }
-
-    /// The grants that are not revoked and expire after the first time, up to the second one.
-    pub fn grants_expiring(&self, after: Micros, until: Micros) -> impl Iterator<Item = &Grant> {
-        let first = (Micros(after.0.saturating_add(1)), GrantId([0; 12]));
-        let ending = self.ended.range(first..);
-        let ending = ending.take_while(move |(end, _)| *end <= until);
-        let grants = ending.filter_map(|(_, id)| self.grants.get(id));
-        grants.filter(|grant| grant.revoked_at.is_none())
-    }
-
-    /// A server by id.
-    #[must_use]
-    pub fn server(&self, id: &ServerId) -> Option<&Server> {
-        self.servers.get(id)
-    }
-
-    /// A server by name.
-    #[must_use]
-    pub fn server_by_name(&self, name: &str) -> Option<&Server> {
-        self.server_names.get(name).and_then(|id| self.servers.get(id))
-    }
-
-    /// All servers, ordered by id.
-    pub fn servers(&self) -> impl Iterator<Item = &Server> {
-        self.servers.values()
-    }
-
-    /// The active revision of a policy.
-    #[must_use]
-    pub fn policy(&self, name: &str) -> Option<&Policy> {
-        self.policies.get(name)
-    }
-
-    /// All policies, ordered by name.
-    pub fn policies(&self) -> impl Iterator<Item = &Policy> {
-        self.policies.values()
     }
 
     /// A credential by its owner and name. A shared credential has no owner.
@@ -375,62 +263,5 @@ impl State {
             let mut similar = self.credentials.of_key(user, name);
             similar.find(|one| self.is_owned_by(one.owner.as_deref(), user))
         })
-    }
-
-    /// The credential with this id.
-    #[must_use]
-    pub fn credential_by_id(&self, id: &command::CredentialId) -> Option<&Credential> {
-        self.credentials.get(id)
-    }
-
-    /// All credentials, ordered by id.
-    pub fn credentials(&self) -> impl Iterator<Item = &Credential> {
-        self.credentials.iter()
-    }
-
-    /// The keys that encrypt credentials; `None` before the first key is added.
-    #[must_use]
-    pub fn vault(&self) -> Option<&VaultRow> {
-        self.vault.as_ref()
-    }
-
-    /// An admitted call without outcome.
-    #[must_use]
-    pub fn open_call(&self, call: &CallId) -> Option<&OpenCall> {
-        self.open.get(call)
-    }
-
-    /// All open calls, ordered by ID.
-    pub fn open_calls(&self) -> impl Iterator<Item = &OpenCall> {
-        self.open.values()
-    }
-
-    /// How many calls are open.
-    #[must_use]
-    pub fn open_count(&self) -> usize {
-        self.open.len()
-    }
-
-    /// How many calls of one grant are open.
-    #[must_use]
-    pub fn open_count_of(&self, grant: &GrantId) -> usize {
-        self.open_of.get(grant).copied().unwrap_or_default()
-    }
-
-    /// The counters of current and recent windows with their used amounts, oldest window first.
-    pub fn counters(&self) -> impl Iterator<Item = (&CounterKey, u64)> {
-        self.counters.iter().map(|(key, used)| (key, *used))
-    }
-
-    /// The used amount of one counter.
-    #[must_use]
-    pub fn used(&self, key: &CounterKey) -> u64 {
-        self.counters.get(key).copied().unwrap_or_default()
-    }
-
-    /// The gapless sequence number of the grant's latest audit record; 0 before the first.
-    #[must_use]
-    pub fn gs(&self, grant: &GrantId) -> u64 {
-        self.gs.get(grant).copied().unwrap_or_default()
     }
 }

@@ -22,27 +22,23 @@ use crate::command::{
     GrantId, LockCommand, LockId, LockSource, LockTarget, LockTerms, Micros, ServerId,
 };
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
-use crate::rows::Row;
+use crate::locks::table::LockTable;
 use crate::{GATEWAY_ACTOR, State, limits};
 
-impl State {
+impl LockTable {
     /// The locks that have not expired at `now`, ordered by ID.
-    pub fn locks(&self, now: Micros) -> impl Iterator<Item = &StoredLock> {
-        self.locks.all().filter(move |lock| lock.is_active(now))
-    }
-
-    /// A lock by its ID. It may have just expired.
-    #[must_use]
-    pub fn lock(&self, id: LockId) -> Option<&StoredLock> {
-        self.locks.get(id)
+    pub fn active(&self, now: Micros) -> impl Iterator<Item = &StoredLock> {
+        self.all().filter(move |lock| lock.is_active(now))
     }
 
     /// Whether any lock is stored, which is rare. Callers can then skip all other checks.
     #[must_use]
-    pub fn has_locks(&self) -> bool {
-        !self.locks.is_empty()
+    pub fn any(&self) -> bool {
+        !self.is_empty()
     }
+}
 
+impl State {
     /// A lock that stops a request to `server`. The gateway's own requests have no grant, and only
     /// a `tools/call` has a tool.
     #[must_use]
@@ -53,7 +49,7 @@ impl State {
         tool: Option<&str>,
         now: Micros,
     ) -> Option<&StoredLock> {
-        if !self.has_locks() {
+        if !self.locks.any() {
             return None;
         }
         self.locks.matching(&self.locked_request(server, grant, tool), now).next()
@@ -66,7 +62,7 @@ impl State {
         let names_caller =
             |it: &StoredLock| it.terms.target.user.is_some() || it.terms.target.grant.is_some();
         let request = || self.locked_request(server, Some(grant), None);
-        self.has_locks() && self.locks.matching(&request(), now).any(names_caller)
+        self.locks.any() && self.locks.matching(&request(), now).any(names_caller)
     }
 
     fn locked_request<'t>(
@@ -78,7 +74,7 @@ impl State {
         table::LockedRequest {
             server,
             tool,
-            user: grant.and_then(|grant| self.grant_history(grant)?.user),
+            user: grant.and_then(|grant| self.directory.grant_history(grant)?.user),
             grants: [grant.copied(), grant.and_then(|grant| Some(self.parent_of(grant)?.id))],
         }
     }
@@ -86,9 +82,12 @@ impl State {
     /// The names of a target's server, user and grant. An object that is gone is named by its ID.
     #[must_use]
     pub fn lock_names(&self, target: &LockTarget) -> [Option<String>; 3] {
-        let server = |id| self.server(&id).map_or_else(|| text::server(&id), |it| it.name.clone());
-        let user = |id| self.user(&id).map_or_else(|| format!("{id}"), |it| it.name().into());
-        let grant = |id| self.grant(&id).map_or_else(|| text::grant(&id), |it| it.label.clone());
+        let server =
+            |id| self.servers.get(&id).map_or_else(|| text::server(&id), |it| it.name.clone());
+        let user =
+            |id| self.directory.get(&id).map_or_else(|| format!("{id}"), |it| it.name().into());
+        let grant =
+            |id| self.grants.get(&id).map_or_else(|| text::grant(&id), |it| it.label.clone());
         [target.server.map(server), target.user.map(user), target.grant.map(grant)]
     }
 
@@ -97,7 +96,8 @@ impl State {
     pub fn lock_title(&self, target: &LockTarget) -> String {
         let [server, mut user, grant] = self.lock_names(target);
         // Someone else may have that name now.
-        if target.user.and_then(|id| self.user(&id)).is_some_and(|it| it.names.is_empty()) {
+        if target.user.and_then(|id| self.directory.get(&id)).is_some_and(|it| it.names.is_empty())
+        {
             user = user.map(|name| format!("{name} (removed)"));
         }
         let named =
@@ -132,7 +132,7 @@ impl State {
                     .inspect_err(|_| (*self, *entry) = saved)
             }
             LockCommand::SetEnd { actor, id, until } => {
-                let mut lock = self.lock(id).ok_or(CommandResult::NotFound)?.clone();
+                let mut lock = self.locks.get(id).ok_or(CommandResult::NotFound)?.clone();
                 if lock.terms.until == until {
                     return Ok(UNCHANGED);
                 }
@@ -143,7 +143,7 @@ impl State {
                 self.store_lock(entry, &actor, AdminAction::LockRemove, id, None)
             }
             LockCommand::BreakGlass { actor, id, reason } => {
-                self.lock(id).ok_or(CommandResult::NotFound)?;
+                self.locks.get(id).ok_or(CommandResult::NotFound)?;
                 self.break_glass(entry, &actor, reason)?;
                 self.store_lock(entry, &actor, AdminAction::LockRemove, id, None)
             }
@@ -162,16 +162,16 @@ impl State {
         within("reason", terms.reason.len(), limits::REASON_BYTES)?;
         let tool = terms.target.tool.as_ref();
         within("tool", tool.map_or(0, String::len), limits::LOCKED_TOOL_BYTES)?;
-        match self.lock(terms.id) {
+        match self.locks.get(terms.id) {
             Some(same) if same.terms == terms => return Ok(UNCHANGED),
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
             None => {}
         }
         // Each source and team has its own limit, so none can crowd out another. Automatic locks
         // are limited by the number of grants.
-        let team = terms.target.server.and_then(|server| self.team_of_server(server));
+        let team = terms.target.server.and_then(|server| self.teams.team_of_server(server));
         let competes = |lock: &&StoredLock| {
-            let of = self.team_of(&TeamObject::Lock(lock.terms.id));
+            let of = self.teams.team_of(&TeamObject::Lock(lock.terms.id));
             lock.terms.source == terms.source && (of.is_none() || of == team)
         };
         let most = self.limit(Bound::Locks).max;
@@ -195,21 +195,20 @@ impl State {
         id: LockId,
         lock: Option<StoredLock>,
     ) -> CommandStepResult {
-        let named = lock.as_ref().or_else(|| self.lock(id)).ok_or(CommandResult::NotFound)?;
+        let named = lock.as_ref().or_else(|| self.locks.get(id)).ok_or(CommandResult::NotFound)?;
         let title = self.lock_title(&named.terms.target);
         let before = self.lock_fields(id);
         if lock.is_none() {
             self.set_team(entry, actor, TeamObject::Lock(id), None);
         }
-        self.locks.remove(id);
+        self.locks.remove(entry, id);
         if let Some(lock) = lock {
-            self.locks.insert(lock);
+            self.locks.insert(entry, lock);
         }
-        entry.touch(Row::Lock(id));
         let fields = (before, self.lock_fields(id));
         let event = AdminEvent { actor, action, target: &id.to_string(), name: &title };
         self.described_record(entry, event, &fields);
-        if self.lock(id).is_none() {
+        if self.locks.get(id).is_none() {
             self.accept_loss(entry, actor, id);
         }
         Ok(DONE)
@@ -223,7 +222,7 @@ impl State {
     }
 
     pub(crate) fn lock_fields(&self, id: LockId) -> DescribedFields {
-        let Some(StoredLock { terms, .. }) = self.lock(id) else {
+        let Some(StoredLock { terms, .. }) = self.locks.get(id) else {
             return DescribedFields::new();
         };
         let target = &terms.target;

@@ -1,7 +1,6 @@
 //! The marks that calls have left. Only expiry removes one, or the outcome of a call that provably
 //! did not run.
 
-use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -13,8 +12,9 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CallId, Command, Mark, Micros, RELEASE_1_2, SetHolder, ValueHash};
 use crate::effects::Bound;
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
 use crate::rows::tools::ApprovalRequest;
+use crate::rows::{InlineRows, row, table};
 use crate::table::{InlineTable, KeyTable};
 use crate::{State, limits};
 
@@ -25,8 +25,8 @@ const FIRST_CALL: CallId = CallId([0; 16]);
 type MarkId = (CallId, ValueHash);
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct MarkTable {
-    pub(crate) all: InlineTable<MarkId, Mark>,
+pub struct MarkTable {
+    all: InlineRows<row::Mark>,
     /// The value is the expiry.
     by_hash: InlineTable<(ValueHash, SetHolder, CallId), Micros>,
     by_end: KeyTable<(Micros, MarkId)>,
@@ -34,43 +34,34 @@ pub(crate) struct MarkTable {
     counts: InlineTable<SetHolder, usize>,
 }
 
-fn row(id: MarkId) -> Row {
-    Row::Mark(Box::new(id))
+table! {
+    Mark: MarkId => Mark, in marks.all;
+    key: b"*" + raw_key;
+    codec: value(|mark| (mark.call, mark.hash));
+    kind: Mark;
+    archive: WriteOnce;
+    insert: |state, entry, _, mark| state.marks.insert(entry, mark);
 }
 
 impl MarkTable {
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        self.all.keys().copied().map(row)
-    }
-
-    pub(crate) fn get(&self, id: &MarkId) -> Option<&Mark> {
-        self.all.get(id)
-    }
-
-    pub(crate) fn insert(&mut self, mark: Mark) -> Row {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, mark: Mark) {
         let id = (mark.call, mark.hash);
-        self.take(id);
+        self.remove(entry, id);
         self.by_hash.insert((mark.hash, mark.holder, mark.call), mark.until);
         self.by_end.insert((mark.until, id));
         let count = self.counts.get_or_default(mark.holder);
         *count = count.saturating_add(1);
-        self.all.insert(id, mark);
-        row(id)
+        self.all.insert(entry, id, mark);
     }
 
-    fn take(&mut self, id: MarkId) -> Option<Mark> {
-        let mark = self.all.remove(&id)?;
+    pub(crate) fn remove(&mut self, entry: &mut Entry, id: MarkId) {
+        let Some(mark) = self.all.remove(entry, &id) else {
+            return;
+        };
         self.by_hash.remove(&(mark.hash, mark.holder, mark.call));
         self.by_end.remove(&(mark.until, id));
         if let Some(count) = self.counts.remove(&mark.holder).filter(|count| *count > 1) {
             self.counts.insert(mark.holder, count.saturating_sub(1));
-        }
-        Some(mark)
-    }
-
-    pub(crate) fn remove(&mut self, entry: &mut Entry, id: MarkId) {
-        if self.take(id).is_some() {
-            entry.touch(row(id));
         }
     }
 
@@ -98,26 +89,36 @@ impl MarkTable {
             self.remove(entry, *id);
         }
     }
-}
 
-impl State {
     /// All marks. Some may have just expired.
-    pub fn marks(&self) -> impl Iterator<Item = &Mark> {
-        self.marks.all.values()
+    pub fn iter(&self) -> impl Iterator<Item = &Mark> {
+        self.all.values()
     }
 
     /// The number of marks of a user, or of a grant without an owner.
     #[must_use]
-    pub fn mark_count(&self, holder: SetHolder) -> usize {
-        self.marks.counts.get(&holder).copied().unwrap_or(0)
+    pub fn count_of(&self, holder: SetHolder) -> usize {
+        self.counts.get(&holder).copied().unwrap_or(0)
     }
 
     /// The highest number of marks that one holder has.
     #[must_use]
-    pub fn highest_mark_count(&self) -> usize {
-        self.marks.counts.values().copied().max().unwrap_or(0)
+    pub fn highest_count(&self) -> usize {
+        self.counts.values().copied().max().unwrap_or(0)
     }
 
+    /// The commands that restore the marks that are active at `now`.
+    #[must_use]
+    pub fn restore_commands(&self, actor: &str, now: Micros) -> Vec<Command> {
+        let mut marks = Vec::from_iter(self.iter().copied().filter(|mark| now < mark.until));
+        marks.sort_by_key(|mark| mark.holder);
+        let restore =
+            |marks: &[Mark]| Command::MarksRestore { actor: actor.into(), marks: marks.to_vec() };
+        marks.chunks(limits::MARKS_PUT).map(restore).collect()
+    }
+}
+
+impl State {
     /// The calls whose mark with this hash is active: those of one holder, or of all.
     pub(crate) fn calls_marking(
         &self,
@@ -137,20 +138,10 @@ impl State {
         let own = if self.version() >= RELEASE_1_2 { request.used_by() } else { None };
         request.barred.iter().any(|hash| {
             let mut holders =
-                self.users_ever_named(user).into_iter().map(|it| SetHolder::User(it.id));
+                self.directory.ever_named(user).into_iter().map(|it| SetHolder::User(it.id));
             holders
                 .any(|holder| self.calls_marking(*hash, Some(holder)).any(|call| Some(call) != own))
         })
-    }
-
-    /// The commands that restore the marks that are active at `now`.
-    #[must_use]
-    pub fn mark_commands(&self, actor: &str, now: Micros) -> Vec<Command> {
-        let mut marks = Vec::from_iter(self.marks().copied().filter(|mark| now < mark.until));
-        marks.sort_by_key(|mark| mark.holder);
-        let restore =
-            |marks: &[Mark]| Command::MarksRestore { actor: actor.into(), marks: marks.to_vec() };
-        marks.chunks(limits::MARKS_PUT).map(restore).collect()
     }
 
     pub(crate) fn marks_restore(
@@ -162,14 +153,15 @@ impl State {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         within("marks", marks.len(), limits::MARKS_PUT)?;
         self.check_room(Bound::Marks, marks.len())?;
-        let key = self.holder_key(SetHolder::Marks).map(|key| hex(&key.id)).unwrap_or_default();
+        let key =
+            self.known.holder_key(SetHolder::Marks).map(|key| hex(&key.id)).unwrap_or_default();
         let of_holders = marks.chunk_by(|one, two| one.holder == two.holder);
         for some in of_holders.flat_map(|marks| marks.chunks(MARKS_PER_RECORD)) {
             let mut target = None;
             let mut texts = Vec::new();
             for mark in some {
                 let until = Micros(mark.until.0.min(limits::TIME_US_MAX));
-                entry.touch(self.marks.insert(Mark { until, ..*mark }));
+                self.marks.insert(entry, Mark { until, ..*mark });
                 target = Some(mark.holder.target());
                 texts.push(format!("{}:{}", hex(&mark.hash.0), until.0));
             }

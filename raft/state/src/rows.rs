@@ -1,109 +1,39 @@
-//! The stored rows and their keys. Each row is a version byte and postcard. A key is derived from
-//! its value alone, so that `load` can check one against the other.
-//!
-//! | first byte | row | rest of the key |
-//! |---|---|---|
-//! | `a` | reservation of a call that awaits more input | grant id, hash |
-//! | `b` | progress of a baseline | |
-//! | `c` | [`Counter`] | end of its window (8 bytes, big endian), postcard of the key |
-//! | `d` | key of a grant's day | grant id, day (4 bytes, big endian) |
-//! | `e` | progress of the census | |
-//! | `f` | a grant's `gs` at the last census | grant id |
-//! | `g` | [`AuditLogOrigin`] of the log | |
-//! | `h` | handle that a server issued to a grant | grant id, hash |
-//! | `i` | [`OpenCall`] | call id |
-//! | `j` | [`JoinToken`] | token id |
-//! | `k` | cluster: members, removed ids, version, leader, log key | |
-//! | `l` | [`NodeBoot`] of a node | node (4 bytes, big endian) |
-//! | `m` | meta: position in the Raft log, time, epoch, audit head | |
-//! | `n` | a grant's gapless record counter `gs` | grant id |
-//! | `o` | sequence numbers seen of one boot | node (4 bytes), boot (8 bytes), big endian |
-//! | `p` | [`Policy`] | name |
-//! | `q` | hash of a server's tool list | server id |
-//! | `r` | [`Pruned`] | |
-//! | `s` | [`Server`] | server id |
-//! | `t` | [`Grant`] | grant id |
-//! | `u` | [`SettledCall`] | call id |
-//! | `v` | which day keys are being removed | |
-//! | `x` | [`Credential`] | its id |
-//! | `y` | [`VaultRow`] | |
-//! | `z` | [`PayloadFile`](crate::PayloadFile) that is being filled | |
-//! | `Z` | capture setting | |
-//! | `w` | running digest of all writes, from [`DIGESTS`] on | |
-//! | `A` | request for approval | its id |
-//! | `B` | a user's label counters | postcard of the account |
-//! | `C` | authorization code | id of its sign-in |
-//! | `D` | change pending two-person approval | its id |
-//! | `E` | two-person approval setting | |
-//! | `F` | former text of a policy | revision, name |
-//! | `G` | authors of a policy's revisions | name |
-//! | `H` | ticket | its hash |
-//! | `I` | a server's tool pinning mode | server id |
-//! | `J` | tool and policy of a task | grant id, hash |
-//! | `K` | text of a policy that tasks still use | its digest |
-//! | `L` | [`RenewalLease`] | credential id |
-//! | `M` | user with a role | name |
-//! | `N` | connector | server id |
-//! | `O` | limits and source of a role | name |
-//! | `P` | SSO user | owner |
-//! | `Q` | tool hashes that were set in advance | server id |
-//! | `R` | [`SignInRules`] | |
-//! | `S` | [`SignIn`] | its id |
-//! | `T` | tool | server id, name |
-//! | `U` | [`Destination`](crate::Destination) | name |
-//! | `V` | further definitions of a tool | server id, name |
-//! | `W` | legal hold | name |
-//! | `X` | retention setting | |
-//! | `Y` | the parts of a grant | grant id |
-//! | `0` | [`ShadowPolicy`](crate::ShadowPolicy) | name |
-//! | `1` | binding of a grant, key of a sign-in, or used proof | `b`, `k` or `p`, and its ID |
-//! | `2` | rejected tool definitions, and before version 29 the rows `$` | |
-//! | `3` | [`User`](crate::command::User) | user ID (8 bytes, big endian) |
-//! | `4` | [`GrantHistory`](crate::command::GrantHistory) | grant id |
-//! | `5` | users have yet to be imported from the audit log | |
-//! | `6` | the days for which a grant has encrypted keys | grant id |
-//! | `7` | [`Lock`](crate::Lock) | its ID (4 bytes, big endian) |
-//! | `8` | counts of a grant's denied calls | grant id |
-//! | `9` | the call that started a task | grant id, handle |
-//! | `+` | the oldest revision of the SSO rules whose tokens may still work | |
-//! | `=` | a key, a [`KnownValue`](crate::KnownValue), or supplied values | its holder and name |
-//! | `@` | [`SoftwareHistory`](crate::command::SoftwareHistory) | server id |
-//! | `&` | [`ScimRecord`](crate::command::ScimRecord) | postcard of its kind and IDs |
-//! | `%` | [`TrustedIssuer`](crate::TrustedIssuer) | name |
-//! | `!` | the recent [`LogKeyChange`](crate::LogKeyChange)s | |
-//! | `<` | [`Evicted`](crate::command::Evicted) | |
-//! | `~` | [`DiskDayKey`](crate::DiskDayKey), not loaded | grant id, day (4 bytes, big endian) |
-//! | `#` | a team, its object, guardrails or further roles | an encoded `TeamRow` |
-//! | `*` | [`Mark`](crate::command::Mark) | call id, hash |
-//! | `?` | [`ExternalCheck`](crate::ExternalCheck) | name |
-//! | `$` | an object from configuration files, and their source | `KIND/NAME` |
-//! | `-` | [`AccessRecord`](crate::command::AccessRecord) | an encoded `ReachRow` |
-//! | `:` | [`StateHolder`](crate::command::StateHolder) | grant id, hash of the caller |
+//! The stored rows. Each subject declares its tables with [`table!`], and holds them in the types of
+//! `marking`. This file and its neighbours have the values that several subjects use.
 
 pub(crate) mod console;
-mod groups;
+mod declaration;
+pub(crate) mod encoding;
+mod kinds;
+mod list;
+mod marking;
 pub(crate) mod oauth;
 pub(crate) mod tools;
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::groups::{KnownRow, ReachRow, ScimRow, SenderRow, TeamRow};
-use self::oauth::OAuthRow;
+pub use self::declaration::ArchivePlace;
+pub(crate) use self::declaration::{
+    ArchiveClass, ComputedRow, DeclaredTable, InsertRow, StoredRows, table,
+};
+pub(crate) use self::encoding::RowCodec;
+pub use self::kinds::RowKind;
+pub(crate) use self::list::{Row, row};
+pub(crate) use self::marking::{
+    DefaultRow, GroupedRows, InlineRows, MarkedRows, OptionalRow, Rows, mark_computed,
+};
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
-use crate::codec::{CodecError, decode, encode, encode_after};
+use crate::codec::{CodecError, decode, encode};
 use crate::command::GrantOption;
 use crate::command::{
-    CallId, CallerKey, CounterKey, CredentialId, DayKey, GrantId, Handle, HookKey, JoinTokenId,
-    LimitRow, LockId, Micros, PolicyDigest, RuleRow, ServerId, TokenHash, Upstream, UserId,
-    ValueHash, VaultId, WrappedDataKey,
+    CallId, CounterKey, CredentialId, GrantId, Handle, JoinTokenId, LimitRow, Micros, PolicyDigest,
+    RuleRow, ServerId, TokenHash, Upstream, VaultId, WrappedDataKey,
 };
-#[cfg(doc)]
-use crate::command::{Counter, DIGESTS, Pruned};
+
 use crate::times::{micros, micros_option};
 
 /// The right of one agent to call one server under one policy.
@@ -485,32 +415,6 @@ fn in_one_piece<S: Serializer>(bytes: &Option<Vec<u8>>, serializer: S) -> Result
     bytes.as_deref().map(OnePiece).serialize(serializer)
 }
 
-/// The stored form of a grant's gapless record counter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GsRow {
-    pub(crate) grant: GrantId,
-    /// The sequence number of the grant's latest record.
-    pub(crate) gs: u64,
-}
-
-/// The stored form of a handle that a server issued to a grant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HandleRow {
-    pub(crate) grant: GrantId,
-    pub(crate) handle: Handle,
-    /// The insertion order. The lowest is evicted first.
-    pub(crate) order: u64,
-}
-
-/// The key of a grant's day, as it is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DayKeyRow {
-    pub(crate) grant: GrantId,
-    /// Days since the Unix epoch.
-    pub(crate) day: u32,
-    pub(crate) key: Option<DayKey>,
-}
-
 /// A call whose server asked for more input, until the client resumes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct InputRound {
@@ -542,13 +446,6 @@ pub(crate) struct CensusProgress {
     pub(crate) upto: Option<GrantId>,
 }
 
-/// The stored hash of a server's tool list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ManifestRow {
-    pub(crate) server: ServerId,
-    pub(crate) hash: [u8; 32],
-}
-
 /// Which sequence numbers of one boot were applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AppliedSequences {
@@ -559,227 +456,6 @@ pub(crate) struct AppliedSequences {
     pub(crate) highest: u64,
     /// Bit `i`: `highest - i` was applied.
     pub(crate) mask: u64,
-}
-
-/// Identifies one row. New variants go at the end: an entry's writes are hashed in this order, and
-/// the audit log records that hash.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Row {
-    Baseline,
-    Capture,
-    Census,
-    Cluster,
-    Counted(GrantId),
-    Counter(CounterKey),
-    Credential(CredentialId),
-    DayKey(GrantId, u32),
-    Grant(GrantId),
-    Gs(GrantId),
-    Handle(GrantId, Handle),
-    JoinToken(JoinTokenId),
-    Manifest(ServerId),
-    Meta,
-    OAuth(OAuthRow),
-    Open(CallId),
-    Origin,
-    PayloadFile,
-    Policy(String),
-    Pruned,
-    Round(GrantId, Handle),
-    Seen(u32, u64),
-    Server(ServerId),
-    Settled(CallId),
-    Start(u32),
-    Sweep,
-    Tools(tools::ToolRow),
-    Console(console::ConsoleRow),
-    Vault,
-    Destination(String),
-    LegalHold(String),
-    /// Any setting but `Capture`, by the only byte of its key, which `settings` assigns.
-    Setting(u8),
-    Parts(GrantId),
-    Shadow(String),
-    Sender(SenderRow),
-    Annotations,
-    User(UserId),
-    GrantHistory(GrantId),
-    UserImport,
-    GrantDays(GrantId),
-    Written,
-    Lock(LockId),
-    Denials(GrantId),
-    TaskCall(GrantId, Handle),
-    TokensSince,
-    Known(Box<KnownRow>),
-    Hook(Box<HookKey>),
-    Software(ServerId),
-    Scim(Box<ScimRow>),
-    Issuer(String),
-    LogKeyChanges,
-    Evicted,
-    Team(Box<TeamRow>),
-    Mark(Box<(CallId, ValueHash)>),
-    Check(String),
-    Managed(String),
-    Recovery,
-    Access(Box<ReachRow>),
-    Holder(CallerKey),
-}
-
-pub(crate) const ROUND: u8 = b'a';
-pub(crate) const BASELINE: u8 = b'b';
-pub(crate) const COUNTER: u8 = b'c';
-pub(crate) const DAY_KEY: u8 = b'd';
-pub(crate) const CENSUS: u8 = b'e';
-pub(crate) const COUNTED: u8 = b'f';
-pub(crate) const ORIGIN: u8 = b'g';
-pub(crate) const HANDLE: u8 = b'h';
-pub(crate) const OPEN: u8 = b'i';
-pub(crate) const JOIN_TOKEN: u8 = b'j';
-pub(crate) const CLUSTER: u8 = b'k';
-pub(crate) const START: u8 = b'l';
-pub(crate) const META: u8 = b'm';
-pub(crate) const GS: u8 = b'n';
-pub(crate) const SEEN: u8 = b'o';
-pub(crate) const POLICY: u8 = b'p';
-pub(crate) const MANIFEST: u8 = b'q';
-pub(crate) const PRUNED: u8 = b'r';
-pub(crate) const SERVER: u8 = b's';
-pub(crate) const GRANT: u8 = b't';
-pub(crate) const SETTLED: u8 = b'u';
-pub(crate) const SWEEP: u8 = b'v';
-pub(crate) const WRITTEN: u8 = b'w';
-pub(crate) const CREDENTIAL: u8 = b'x';
-pub(crate) const VAULT: u8 = b'y';
-pub(crate) const PAYLOAD_FILE: u8 = b'z';
-pub(crate) const DESTINATION: u8 = b'U';
-pub(crate) const LEGAL_HOLD: u8 = b'W';
-pub(crate) const PARTS: u8 = b'Y';
-pub(crate) const CAPTURE: u8 = b'Z';
-pub(crate) const SHADOW: u8 = b'0';
-pub(crate) const SENDER: u8 = b'1';
-pub(crate) const ANNOTATIONS: u8 = b'2';
-pub(crate) const USER: u8 = b'3';
-pub(crate) const GRANT_HISTORY: u8 = b'4';
-pub(crate) const USER_IMPORT: u8 = b'5';
-pub(crate) const GRANT_DAYS: u8 = b'6';
-pub(crate) const KNOWN: u8 = b'=';
-pub(crate) const LOCK: u8 = b'7';
-pub(crate) const DENIALS: u8 = b'8';
-pub(crate) const TASK_CALL: u8 = b'9';
-pub(crate) const TOKENS_SINCE: u8 = b'+';
-pub(crate) const HOOK: u8 = b'>';
-pub(crate) const SOFTWARE: u8 = b'@';
-pub(crate) const SCIM: u8 = b'&';
-pub(crate) const ISSUER: u8 = b'%';
-pub(crate) const LOG_KEY_CHANGES: u8 = b'!';
-pub(crate) const RECOVERY: u8 = b'^';
-pub(crate) const EVICTED: u8 = b'<';
-pub(crate) const TEAM: u8 = b'#';
-pub(crate) const MARK: u8 = b'*';
-pub(crate) const CHECK: u8 = b'?';
-pub(crate) const MANAGED: u8 = b'$';
-pub(crate) const ACCESS: u8 = b'-';
-pub(crate) const HOLDER: u8 = b':';
-
-impl Row {
-    /// The row's key in the store's column family for the state.
-    pub(crate) fn key(&self) -> Vec<u8> {
-        match self {
-            Self::Baseline => joined(BASELINE, &[]),
-            Self::Capture => joined(CAPTURE, &[]),
-            Self::Census => joined(CENSUS, &[]),
-            Self::Cluster => joined(CLUSTER, &[]),
-            Self::Counted(id) => joined(COUNTED, &id.0),
-            Self::Counter(key) => with_names(COUNTER, &key.end.0.to_be_bytes(), key),
-            Self::Credential(id) => joined(CREDENTIAL, &id.0),
-            Self::DayKey(grant, day) => {
-                let mut key = joined(DAY_KEY, &grant.0);
-                key.extend_from_slice(&day.to_be_bytes());
-                key
-            }
-            Self::Grant(id) => joined(GRANT, &id.0),
-            Self::Gs(id) => joined(GS, &id.0),
-            Self::Handle(grant, handle) => {
-                let mut key = joined(HANDLE, &grant.0);
-                key.extend_from_slice(&handle.0);
-                key
-            }
-            Self::JoinToken(id) => joined(JOIN_TOKEN, &id.0),
-            Self::Manifest(id) => joined(MANIFEST, &id.0),
-            Self::Meta => joined(META, &[]),
-            Self::OAuth(row) => row.key(),
-            Self::Open(call) => joined(OPEN, &call.0),
-            Self::Origin => joined(ORIGIN, &[]),
-            Self::PayloadFile => joined(PAYLOAD_FILE, &[]),
-            Self::Policy(name) => joined(POLICY, name.as_bytes()),
-            Self::Pruned => joined(PRUNED, &[]),
-            Self::Round(grant, asks) => {
-                let mut key = joined(ROUND, &grant.0);
-                key.extend_from_slice(&asks.0);
-                key
-            }
-            Self::Seen(node, boot) => {
-                let mut key = joined(SEEN, &node.to_be_bytes());
-                key.extend_from_slice(&boot.to_be_bytes());
-                key
-            }
-            Self::Server(id) => joined(SERVER, &id.0),
-            Self::Settled(call) => joined(SETTLED, &call.0),
-            Self::Start(node) => joined(START, &node.to_be_bytes()),
-            Self::Sweep => joined(SWEEP, &[]),
-            Self::Tools(row) => row.key(),
-            Self::Console(row) => row.key(),
-            Self::Vault => joined(VAULT, &[]),
-            Self::Destination(name) => joined(DESTINATION, name.as_bytes()),
-            Self::LegalHold(name) => joined(LEGAL_HOLD, name.as_bytes()),
-            Self::Setting(key) => joined(*key, &[]),
-            Self::Parts(grant) => joined(PARTS, &grant.0),
-            Self::Shadow(name) => joined(SHADOW, name.as_bytes()),
-            Self::Sender(row) => joined(SENDER, &row.key()),
-            Self::Annotations => joined(ANNOTATIONS, &[]),
-            Self::User(id) => joined(USER, &id.0.to_be_bytes()),
-            Self::GrantHistory(id) => joined(GRANT_HISTORY, &id.0),
-            Self::UserImport => joined(USER_IMPORT, &[]),
-            Self::GrantDays(id) => joined(GRANT_DAYS, &id.0),
-            Self::Written => joined(WRITTEN, &[]),
-            Self::Known(row) => joined(KNOWN, &encode(row)),
-            Self::Lock(id) => joined(LOCK, &id.0.to_be_bytes()),
-            Self::Denials(id) => joined(DENIALS, &id.0),
-            Self::TaskCall(grant, handle) => [&[TASK_CALL][..], &grant.0, &handle.0].concat(),
-            Self::TokensSince => joined(TOKENS_SINCE, &[]),
-            Self::Hook(key) => joined(HOOK, &encode(key)),
-            Self::Software(id) => joined(SOFTWARE, &id.0),
-            Self::Scim(row) => joined(SCIM, &encode(row)),
-            Self::Issuer(name) => joined(ISSUER, name.as_bytes()),
-            Self::LogKeyChanges => joined(LOG_KEY_CHANGES, &[]),
-            Self::Recovery => joined(RECOVERY, &[]),
-            Self::Evicted => joined(EVICTED, &[]),
-            Self::Team(row) => joined(TEAM, &encode(row)),
-            Self::Mark(id) => [&[MARK][..], &id.0.0, &id.1.0].concat(),
-            Self::Check(name) => joined(CHECK, name.as_bytes()),
-            Self::Managed(object) => joined(MANAGED, object.as_bytes()),
-            Self::Access(row) => joined(ACCESS, &encode(row)),
-            Self::Holder(key) => joined(HOLDER, &encode(key)),
-        }
-    }
-}
-
-fn joined(prefix: u8, rest: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(rest.len().saturating_add(1));
-    key.push(prefix);
-    key.extend_from_slice(rest);
-    key
-}
-
-/// A key that ends with an encoded value.
-fn with_names(prefix: u8, fixed: &[u8], names: &impl Serialize) -> Vec<u8> {
-    const USUAL_KEY_BYTES: usize = 128;
-    let mut key = Vec::with_capacity(USUAL_KEY_BYTES);
-    key.push(prefix);
-    key.extend_from_slice(fixed);
-    encode_after(key, names)
 }
 
 #[cfg(test)]

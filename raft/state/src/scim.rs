@@ -22,24 +22,17 @@ use crate::audit::describe::DescribedFields;
 use crate::audit::entry::Entry;
 use crate::command::{Command, GrantId, ScimCommand, ScimId, ScimRecord, ScimSetting, ScimUser};
 use crate::effects::{Bound, CommandResult, Unauthorised};
+use crate::scim::table::ScimTables;
 use crate::{State, UserKey, limits};
 
 /// The actor of the identity provider's changes.
 pub const SCIM_ACTOR: &str = "scim";
 
-impl State {
+impl ScimTables {
     /// Whether the identity provider has deactivated or deleted the user of this name.
     #[must_use]
     pub fn is_suspended(&self, owner: &str) -> bool {
-        !self.scim.suspended.is_empty() && self.scim.suspended.contains(&UserKey::of(owner))
-    }
-
-    /// Whether the grant's owner is suspended.
-    #[must_use]
-    #[inline]
-    pub fn is_grant_suspended(&self, grant: &GrantId) -> bool {
-        let owner = || self.grant(grant)?.owner.as_deref();
-        !self.scim.suspended.is_empty() && owner().is_some_and(|owner| self.is_suspended(owner))
+        !self.suspended.is_empty() && self.suspended.contains(&UserKey::of(owner))
     }
 
     /// The mapped names of the user's SCIM groups, in order. `None` if the user is not provisioned,
@@ -51,33 +44,44 @@ impl State {
 
     /// `None` if SCIM is off or maps no group.
     pub(crate) fn provisioned_user(&self, owner: &str) -> Option<ScimId> {
-        if self.scim.mapping.is_empty() {
+        if self.mapping.is_empty() {
             return None;
         }
-        Some(self.scim_user_for(owner)?.id)
+        Some(self.user_for(owner)?.id)
     }
 
     pub(crate) fn mapped_groups_of(&self, user: ScimId) -> BTreeSet<String> {
-        let groups = self.scim.groups_with(user).filter_map(|id| self.scim_group(id));
-        let names = groups.filter_map(|it| self.scim.mapping.get(&UserKey::of(&it.display_name)));
+        let groups = self.groups_with(user).filter_map(|id| self.group(id));
+        let names = groups.filter_map(|it| self.mapping.get(&UserKey::of(&it.display_name)));
         names.cloned().collect()
     }
 
     /// The SCIM setting; `None` if it was never changed.
     #[must_use]
-    pub fn scim_setting(&self) -> Option<&ScimSetting> {
-        self.scim.setting.as_deref()
+    pub fn setting(&self) -> Option<&ScimSetting> {
+        self.setting.as_deref()
     }
 
     /// The commands that give a new cluster these rows, with or without the token.
     #[must_use]
-    pub fn scim_commands(&self, keeps_token: bool) -> Vec<Command> {
-        let mut records = Vec::from_iter(self.scim.rows().filter_map(|row| self.scim.get(row)));
+    pub fn restore_commands(&self, keeps_token: bool) -> Vec<Command> {
+        let mut records = self.records();
         if let Some(ScimRecord::Setting(setting)) = records.first_mut() {
             setting.token = if keeps_token { setting.token } else { None };
         }
         let chunks = records.chunks(limits::IMPORTED);
         Vec::from_iter(chunks.map(|chunk| ScimCommand::Restore(chunk.to_vec()).into()))
+    }
+}
+
+impl State {
+    /// Whether the grant's owner is suspended.
+    #[must_use]
+    #[inline]
+    pub fn is_grant_suspended(&self, grant: &GrantId) -> bool {
+        let owner = || self.grants.get(grant)?.owner.as_deref();
+        !self.scim.suspended.is_empty()
+            && owner().is_some_and(|owner| self.scim.is_suspended(owner))
     }
 
     /// `Unauthorised`: SCIM is off.
@@ -88,7 +92,7 @@ impl State {
     ) -> CommandStepResult {
         let needs_scim =
             command.is_from_provider() || matches!(command, ScimCommand::TokenPut { .. });
-        if needs_scim && !self.scim_setting().is_some_and(|it| it.is_enabled) {
+        if needs_scim && !self.scim.setting().is_some_and(|it| it.is_enabled) {
             return Err(CommandResult::Unauthorised(Unauthorised::Revoked));
         }
         let mut setting = ScimSetting::default();
@@ -96,20 +100,20 @@ impl State {
             ScimCommand::Configure { actor, is_enabled, groups } => {
                 within("mapped groups", groups.len(), self.limit(Bound::ScimMappedGroups).max)?;
                 check_mapping(&groups)?;
-                setting.token = self.scim_setting().and_then(|it| it.token);
+                setting.token = self.scim.setting().and_then(|it| it.token);
                 setting.token = if is_enabled { setting.token } else { None };
                 (setting.is_enabled, setting.groups) = (is_enabled, groups);
                 self.store_scim_setting(entry, &actor, AdminAction::ScimSet, setting);
             }
             ScimCommand::TokenPut { actor, token } => {
-                setting = self.scim_setting().cloned().unwrap_or(setting);
+                setting = self.scim.setting().cloned().unwrap_or(setting);
                 setting.token = Some(token);
                 self.store_scim_setting(entry, &actor, AdminAction::ScimToken, setting);
             }
             ScimCommand::Forget { actor, id } => {
                 self.scim.users.get(&id).ok_or(CommandResult::NotFound)?;
-                self.leave_scim_groups(entry, id);
-                self.forget_scim_refusal(entry, Some(id), "");
+                self.scim.leave_groups(entry, id);
+                self.scim.forget_refusal(entry, Some(id), "");
                 self.store_scim_user(entry, &actor, AdminAction::ScimUserForget, id, None);
             }
             ScimCommand::Restore(records) => {
@@ -121,22 +125,22 @@ impl State {
             ScimCommand::UserPut { id, expected, profile } => {
                 let name = profile.user_name.clone();
                 let stored = self.scim_user_put(entry, id, expected, profile);
-                return stored.inspect(|_| self.forget_scim_refusal(entry, Some(id), &name));
+                return stored.inspect(|_| self.scim.forget_refusal(entry, Some(id), &name));
             }
             ScimCommand::UserDelete(id) => {
                 self.scim_user_delete(entry, id)?;
-                self.forget_scim_refusal(entry, Some(id), "");
+                self.scim.forget_refusal(entry, Some(id), "");
             }
             ScimCommand::GroupPut { id, is_new, change } => {
                 let name = change.display_name.clone().unwrap_or_default();
                 // A change of single members does not make up for a removal that was lost.
                 let settled = change.replaces_members.then_some(id);
                 let stored = self.scim_group_put(entry, id, is_new, change);
-                return stored.inspect(|_| self.forget_scim_refusal(entry, settled, &name));
+                return stored.inspect(|_| self.scim.forget_refusal(entry, settled, &name));
             }
             ScimCommand::GroupDelete(id) => {
                 self.scim_group_delete(entry, id)?;
-                self.forget_scim_refusal(entry, Some(id), "");
+                self.scim.forget_refusal(entry, Some(id), "");
             }
             ScimCommand::Refuse(refusal) => return self.scim_refuse(entry, refusal),
         }
@@ -158,7 +162,7 @@ impl State {
                 );
             }
             ScimRecord::Group(_) | ScimRecord::Member(..) | ScimRecord::Refusals(_) => {
-                entry.touch(self.scim.insert(record));
+                self.scim.insert(entry, record);
             }
         }
     }
@@ -171,7 +175,7 @@ impl State {
         action: AdminAction,
         new: ScimSetting,
     ) {
-        let old = self.scim_setting().cloned().unwrap_or_default();
+        let old = self.scim.setting().cloned().unwrap_or_default();
         let fields = (setting_fields(&old), setting_fields(&new));
         let event = AdminEvent { actor, action, target: "scim", name: "" };
         self.described_record(entry, event, &fields);
@@ -183,12 +187,12 @@ impl State {
                 self.described_record(entry, event, &fields);
             }
         }
-        entry.touch(self.scim.insert(ScimRecord::Setting(new)));
+        self.scim.insert(entry, ScimRecord::Setting(new));
     }
 
     /// Records the setting in a baseline.
     pub(crate) fn baseline_scim(&self, entry: &mut Entry) {
-        if let Some(setting) = self.scim_setting() {
+        if let Some(setting) = self.scim.setting() {
             let object = BaselineObject::setting(ObjectKind::Scim, "scim");
             self.describe(entry, object, 0, &setting_fields(setting));
             for group in setting.groups.keys() {

@@ -9,4 +9,5 @@ pub(crate) mod inventory;
 pub(crate) mod oauth_connections;
 pub(crate) mod pinned_hashes;
 pub(crate) mod software;
+pub(crate) mod tool_table;
 pub(crate) mod variants;

@@ -16,21 +16,35 @@ use crate::audit::describe::BaselineObject;
 use crate::audit::describe::DescribedFields;
 use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
+use crate::audit::evidence::day_of;
 use crate::cluster::genesis::too_large;
-use crate::codec::{CodecError, decode, encode};
-use crate::command::{CaptureSetting, Command, ExportCommand, RELEASE_2_0};
+use crate::command::{CaptureSetting, Command, ExportCommand, Micros, RELEASE_2_0};
 use crate::effects::CommandResult;
-use crate::rows::{CAPTURE, Row};
+use crate::rows::encoding::raw_key;
+use crate::rows::{OptionalRow, row, table};
 use crate::{GATEWAY_ACTOR, State, limits};
 
-// The key of each further row. It must differ from the prefixes in `rows`.
-const RETENTION: u8 = b'X';
+/// Each setting has no row until it is changed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SettingTables {
+    capture: OptionalRow<row::Capture>,
+    pub(crate) retention: OptionalRow<row::Retention>,
+}
 
-/// Each setting is `None` until it is changed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SettingTables {
-    capture: Option<CaptureSetting>,
-    pub(crate) retention: Option<RetentionRow>,
+table! {
+    Capture: () => CaptureSetting, in settings.capture;
+    key: b"Z" + raw_key;
+    codec: value(|_| ());
+    kind: Setting;
+    archive: WriteOnce;
+}
+
+table! {
+    Retention: () => RetentionRow, in settings.retention;
+    key: b"X" + raw_key;
+    codec: value(|_| ());
+    kind: Setting;
+    archive: WriteOnce;
 }
 
 /// The retention setting as it is stored.
@@ -41,54 +55,44 @@ pub(crate) struct RetentionRow {
     pub(crate) pruned_on: Option<u32>,
 }
 
-/// The row of one setting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SettingRow {
-    Capture,
-    Retention,
-}
-
-impl From<SettingRow> for Row {
-    fn from(row: SettingRow) -> Self {
-        match row {
-            SettingRow::Capture => Self::Capture,
-            SettingRow::Retention => Self::Setting(RETENTION),
-        }
-    }
-}
-
 impl SettingTables {
-    /// The stored rows. The state's digest depends on their order, so add new ones at the end.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = SettingRow> + use<> {
-        let Self { capture, retention } = self;
-        let rows = [capture.map(|_| SettingRow::Capture), retention.map(|_| SettingRow::Retention)];
-        rows.into_iter().flatten()
+    /// The time before which records have expired, unless they were already pruned on that day.
+    #[must_use]
+    pub fn pruning_due(&self, now: Micros) -> Option<Micros> {
+        let row = (*self.retention)?;
+        let is_due = row.pruned_on.is_none_or(|day| day < day_of(now));
+        is_due.then_some(Micros(now.0.saturating_sub(row.retention_us)))
     }
 
-    pub(crate) fn value(&self, row: &Row) -> Option<Vec<u8>> {
-        match self.rows().find(|one| Row::from(*one) == *row)? {
-            SettingRow::Capture => self.capture.as_ref().map(encode),
-            SettingRow::Retention => self.retention.as_ref().map(encode),
+    /// Whether the capture setting was ever changed.
+    #[must_use]
+    pub fn has_capture_setting(&self) -> bool {
+        self.capture.is_some()
+    }
+
+    /// How long audit records are retained, in microseconds. None: until they are pruned by hand.
+    #[must_use]
+    pub fn retention_us(&self) -> Option<u64> {
+        self.retention.map(|row| row.retention_us)
+    }
+
+    /// The commands that give a new cluster these settings.
+    #[must_use]
+    pub fn restore_commands(&self, actor: &str) -> Vec<Command> {
+        let mut commands = Vec::new();
+        if let Some(setting) = *self.capture {
+            commands.push(Command::CapturePut { actor: actor.into(), setting });
         }
+        if let Some(row) = *self.retention {
+            let retention_us = Some(row.retention_us);
+            commands.push(ExportCommand::RetentionPut { actor: actor.into(), retention_us }.into());
+        }
+        commands
     }
 
-    /// Loads a row. Returns `None` if the key is not that of a setting.
-    pub(crate) fn load(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<Option<SettingRow>, CodecError> {
-        Ok(Some(match key.first().copied() {
-            Some(CAPTURE) => {
-                self.capture = Some(decode(value)?);
-                SettingRow::Capture
-            }
-            Some(RETENTION) => {
-                self.retention = Some(decode(value)?);
-                SettingRow::Retention
-            }
-            Some(_) | None => return Ok(None),
-        }))
+    fn retention_fields(&self) -> DescribedFields {
+        let seconds = self.retention_us().map(|us| (us / 1_000_000).to_string());
+        describe::single("retention_seconds", seconds.unwrap_or_default())
     }
 }
 
@@ -99,37 +103,6 @@ impl State {
         self.settings.capture.unwrap_or_else(|| CaptureSetting::off(self.version()))
     }
 
-    /// Whether the capture setting was ever changed.
-    #[must_use]
-    pub const fn has_capture_setting(&self) -> bool {
-        self.settings.capture.is_some()
-    }
-
-    /// How long audit records are retained, in microseconds. None: until they are pruned by hand.
-    #[must_use]
-    pub fn retention_us(&self) -> Option<u64> {
-        self.settings.retention.map(|row| row.retention_us)
-    }
-
-    /// The commands that give a new cluster these settings.
-    #[must_use]
-    pub fn setting_commands(&self, actor: &str) -> Vec<Command> {
-        let command = |row| {
-            let actor = actor.into();
-            match row {
-                SettingRow::Capture => {
-                    let setting = self.capture();
-                    Command::CapturePut { actor, setting }
-                }
-                SettingRow::Retention => {
-                    let retention_us = self.retention_us();
-                    ExportCommand::RetentionPut { actor, retention_us }.into()
-                }
-            }
-        };
-        self.settings.rows().map(command).collect()
-    }
-
     pub(crate) fn baseline_capture(&self, entry: &mut Entry) {
         let object = BaselineObject::setting(ObjectKind::Capture, "capture");
         self.describe(entry, object, 0, &self.capture_fields());
@@ -138,7 +111,7 @@ impl State {
     pub(crate) fn baseline_retention(&self, entry: &mut Entry) {
         if self.settings.retention.is_some() {
             let object = BaselineObject::setting(ObjectKind::Retention, "log");
-            self.describe(entry, object, 0, &self.retention_fields());
+            self.describe(entry, object, 0, &self.settings.retention_fields());
         }
     }
 
@@ -157,7 +130,8 @@ impl State {
         // The gateway only supplies the first setting, perhaps from a node that is catching up. It
         // must not undo an administrator's choice, or expire stored payloads.
         let shortens = setting.retention_us < self.capture().retention_us;
-        let is_late = self.settings.capture.is_some() || (shortens && self.payload_file.is_some());
+        let is_late =
+            self.settings.capture.is_some() || (shortens && self.log.payload_file().is_some());
         let is_ignored = is_late && actor == GATEWAY_ACTOR;
         let changed = !is_ignored && self.capture() != setting;
         if changed {
@@ -173,8 +147,7 @@ impl State {
         setting: CaptureSetting,
     ) {
         let old = self.capture_fields();
-        self.settings.capture = Some(setting);
-        entry.touch(SettingRow::Capture.into());
+        self.settings.capture.set(entry, Some(setting));
         let fields = (old, self.capture_fields());
         let event = AdminEvent {
             actor,
@@ -205,22 +178,16 @@ impl State {
         retention_us: Option<u64>,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        if self.retention_us() == retention_us {
+        if self.settings.retention_us() == retention_us {
             return Ok(UNCHANGED);
         }
-        let old = self.retention_fields();
-        self.settings.retention =
-            retention_us.map(|retention_us| RetentionRow { retention_us, pruned_on: None });
-        entry.touch(SettingRow::Retention.into());
-        let fields = (old, self.retention_fields());
+        let old = self.settings.retention_fields();
+        let row = retention_us.map(|retention_us| RetentionRow { retention_us, pruned_on: None });
+        self.settings.retention.set(entry, row);
+        let fields = (old, self.settings.retention_fields());
         let event =
             AdminEvent { actor, action: AdminAction::RetentionSet, target: "log", name: "" };
         self.described_record(entry, event, &fields);
         Ok(DONE)
-    }
-
-    fn retention_fields(&self) -> DescribedFields {
-        let seconds = self.retention_us().map(|us| (us / 1_000_000).to_string());
-        describe::single("retention_seconds", seconds.unwrap_or_default())
     }
 }

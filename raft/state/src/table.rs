@@ -168,20 +168,6 @@ impl<K: Ord + Clone, V, S: ValueSlot<V>> StateTable<K, V, S> {
         keys.into_iter().filter_map(|key| self.remove(&key).map(|value| (key, value))).collect()
     }
 
-    /// Reads every row, and changes the wanted ones.
-    pub(crate) fn change_where(
-        &mut self,
-        is_wanted: impl Fn(&V) -> bool,
-        mut change: impl FnMut(&mut V),
-    ) {
-        let wanted = self.iter().filter(|(_, value)| is_wanted(value));
-        for key in Vec::from_iter(wanted.map(|(key, _)| key.clone())) {
-            if let Some(value) = self.get_mut(&key) {
-                change(value);
-            }
-        }
-    }
-
     /// Shares a row of another table, if it exists.
     pub(crate) fn share(&mut self, from: &Self, key: &K) {
         if let Some(slot) = from.0.get(key) {

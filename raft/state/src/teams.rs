@@ -17,9 +17,9 @@ pub use self::sso_rules::{join_sso_rules, split_sso_rules};
 use tollbook_audit::actions::{AdminAction, ObjectKind};
 
 use self::check::is_set_of_team;
-use self::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::baseline_cursor::TeamRow;
 use crate::audit::describe::BaselineObject;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::destinations::UNCHANGED;
@@ -29,7 +29,7 @@ use crate::audit::text;
 use crate::command::{Command, GuardrailScope, RELEASE_1_2, ServerId, TeamCommand, TeamObject};
 use crate::effects::Bound;
 use crate::errors::TeamFault;
-use crate::rows::{ReachRow, TeamRow};
+use crate::teams::table::TeamTables;
 use crate::{CommandResult, Grant, Rejection, State, limits};
 
 impl From<TeamFault> for CommandResult {
@@ -57,21 +57,21 @@ fn target_of(object: &TeamObject) -> String {
     }
 }
 
-impl State {
+impl TeamTables {
     /// The name and the description of each team, ordered by name.
-    pub fn teams(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.teams.descriptions.iter()
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.descriptions.iter()
     }
 
     #[must_use]
-    pub fn has_team(&self, name: &str) -> bool {
-        self.teams.descriptions.contains_key(name)
+    pub fn contains(&self, name: &str) -> bool {
+        self.descriptions.contains_key(name)
     }
 
     /// `None` for a central object.
     #[must_use]
     pub fn team_of(&self, object: &TeamObject) -> Option<&str> {
-        self.teams.owners.get(object).map(String::as_str)
+        self.owners.get(object).map(String::as_str)
     }
 
     #[must_use]
@@ -82,36 +82,12 @@ impl State {
     #[must_use]
     pub fn team_of_policy(&self, name: &str) -> Option<&str> {
         // Every call asks, and the key needs an allocation.
-        self.teams.owners.first_key_value()?;
+        self.owners.first_key_value()?;
         self.team_of(&TeamObject::Policy(name.into()))
     }
 
-    /// The team that has all of a grant's servers.
-    #[must_use]
-    pub fn team_of_grant(&self, grant: &Grant) -> Option<&str> {
-        if !grant.has_token() {
-            return self.team_of_server(grant.server);
-        }
-        let mut teams = self.parts_of(grant).map(|(_, part)| self.team_of_server(part.server));
-        let first = teams.next()??;
-        teams.all(|team| team == Some(first)).then_some(first)
-    }
-
     pub fn objects_of<'s>(&'s self, team: &'s str) -> impl Iterator<Item = &'s TeamObject> {
-        self.teams.owners.iter().filter(move |(_, of)| *of == team).map(|(object, _)| object)
-    }
-
-    /// The object's name; `None` if it does not exist.
-    #[must_use]
-    pub fn object_name(&self, object: &TeamObject) -> Option<String> {
-        match object {
-            TeamObject::Server(id) => self.server(id).map(|it| it.name.clone()),
-            TeamObject::Policy(name) => self.policy(name).map(|it| it.name.clone()),
-            TeamObject::Credential(name) => {
-                self.credential(None, name).filter(|it| !it.is_internal()).map(|it| it.name.clone())
-            }
-            TeamObject::Lock(id) => self.lock(*id).map(|it| self.lock_title(&it.terms.target)),
-        }
+        self.owners.iter().filter(move |(_, of)| *of == team).map(|(object, _)| object)
     }
 
     /// Whether a grant for this server may have this policy: a central one, or one of the server's
@@ -121,34 +97,10 @@ impl State {
         self.team_of_policy(policy).is_none_or(|team| self.team_of_server(server) == Some(team))
     }
 
-    /// The grants that would have another team's policy after a move.
-    pub fn grants_against_move<'s>(
-        &'s self,
-        objects: &'s [TeamObject],
-        to: Option<&'s str>,
-    ) -> impl Iterator<Item = &'s Grant> {
-        let moved = BTreeSet::from_iter(objects);
-        let team = move |object| if moved.contains(&object) { to } else { self.team_of(&object) };
-        let mut affected = BTreeMap::new();
-        let by_name = |grant: &'s Grant| (&grant.label, grant);
-        for object in objects {
-            if let TeamObject::Server(id) = object {
-                let active = self.grants_on(*id).filter(|grant| grant.revoked_at.is_none());
-                affected.extend(active.map(by_name));
-            } else if let TeamObject::Policy(name) = object {
-                affected.extend(self.grants_with_policy(name).map(by_name));
-            }
-        }
-        affected.into_values().filter(move |grant| {
-            let of_policy = grant.policy.clone().and_then(|name| team(TeamObject::Policy(name)));
-            of_policy.is_some() && of_policy != team(TeamObject::Server(grant.server))
-        })
-    }
-
     /// The commands that restore the teams, without their objects.
     #[must_use]
-    pub fn team_commands(&self, actor: &str) -> Vec<Command> {
-        let puts = self.teams().map(|(name, description)| TeamCommand::Put {
+    pub fn restore_commands(&self, actor: &str) -> Vec<Command> {
+        let puts = self.iter().map(|(name, description)| TeamCommand::Put {
             actor: actor.into(),
             name: name.clone(),
             description: description.clone(),
@@ -159,13 +111,13 @@ impl State {
     /// The commands that give the restored objects back to their teams, servers first, and attach
     /// the guardrails.
     #[must_use]
-    pub fn team_object_commands(
+    pub fn restore_object_commands(
         &self,
         actor: &str,
         is_restored: impl Fn(&TeamObject) -> bool,
     ) -> Vec<Command> {
         let mut commands = Vec::new();
-        for (team, _) in self.teams() {
+        for (team, _) in self.iter() {
             let own = Vec::from_iter(self.objects_of(team).filter(|it| is_restored(it)).cloned());
             commands.extend(own.chunks(limits::MOVED_OBJECTS).map(|objects| TeamCommand::Move {
                 actor: actor.into(),
@@ -176,9 +128,9 @@ impl State {
         commands.extend(self.guardrails().into_iter().map(|(policy, scopes)| {
             TeamCommand::GuardrailPut { actor: actor.into(), policy: policy.into(), scopes }
         }));
-        if self.teams().next().is_some() || !self.teams.namespaces.is_empty() {
-            let namespaces = self.teams.namespaces.iter();
-            let marks = self.teams.former_marks.iter();
+        if self.iter().next().is_some() || !self.namespaces.is_empty() {
+            let namespaces = self.namespaces.iter();
+            let marks = self.former_marks.iter();
             commands.push(TeamCommand::NamespacesRestore {
                 actor: actor.into(),
                 namespaces: namespaces.map(|(team, it)| (team.clone(), it.clone())).collect(),
@@ -186,6 +138,58 @@ impl State {
             });
         }
         commands.into_iter().map(Command::from).collect()
+    }
+}
+
+impl State {
+    /// The team that has all of a grant's servers.
+    #[must_use]
+    pub fn team_of_grant(&self, grant: &Grant) -> Option<&str> {
+        if !grant.has_token() {
+            return self.teams.team_of_server(grant.server);
+        }
+        let mut teams =
+            self.parts_of(grant).map(|(_, part)| self.teams.team_of_server(part.server));
+        let first = teams.next()??;
+        teams.all(|team| team == Some(first)).then_some(first)
+    }
+
+    /// The object's name; `None` if it does not exist.
+    #[must_use]
+    pub fn object_name(&self, object: &TeamObject) -> Option<String> {
+        match object {
+            TeamObject::Server(id) => self.servers.get(id).map(|it| it.name.clone()),
+            TeamObject::Policy(name) => self.policies.get(name).map(|it| it.name.clone()),
+            TeamObject::Credential(name) => {
+                self.credential(None, name).filter(|it| !it.is_internal()).map(|it| it.name.clone())
+            }
+            TeamObject::Lock(id) => self.locks.get(*id).map(|it| self.lock_title(&it.terms.target)),
+        }
+    }
+
+    /// The grants that would have another team's policy after a move.
+    pub fn grants_against_move<'s>(
+        &'s self,
+        objects: &'s [TeamObject],
+        to: Option<&'s str>,
+    ) -> impl Iterator<Item = &'s Grant> {
+        let moved = BTreeSet::from_iter(objects);
+        let team =
+            move |object| if moved.contains(&object) { to } else { self.teams.team_of(&object) };
+        let mut affected = BTreeMap::new();
+        let by_name = |grant: &'s Grant| (&grant.label, grant);
+        for object in objects {
+            if let TeamObject::Server(id) = object {
+                let active = self.grants.on_server(*id).filter(|grant| grant.revoked_at.is_none());
+                affected.extend(active.map(by_name));
+            } else if let TeamObject::Policy(name) = object {
+                affected.extend(self.grants.with_policy(name).map(by_name));
+            }
+        }
+        affected.into_values().filter(move |grant| {
+            let of_policy = grant.policy.clone().and_then(|name| team(TeamObject::Policy(name)));
+            of_policy.is_some() && of_policy != team(TeamObject::Server(grant.server))
+        })
     }
 
     pub(crate) fn team_command(
@@ -198,7 +202,7 @@ impl State {
             TeamCommand::Put { actor, name, description } => {
                 self.team_put(entry, &actor, &name, description)
             }
-            TeamCommand::Remove { actor, name } => self.team_remove(entry, &actor, name),
+            TeamCommand::Remove { actor, name } => self.team_remove(entry, &actor, &name),
             TeamCommand::Move { actor, objects, to } => {
                 self.team_move(entry, &actor, objects, to.as_deref())
             }
@@ -206,12 +210,12 @@ impl State {
                 self.guardrail_put(entry, &actor, &policy, &scopes)
             }
             TeamCommand::GuardrailAttach { actor, policy, mut scopes } => {
-                scopes.append(&mut self.guardrails().remove(&*policy).unwrap_or_default());
+                scopes.append(&mut self.teams.guardrails().remove(&*policy).unwrap_or_default());
                 self.guardrail_put(entry, &actor, &policy, &scopes)
             }
             TeamCommand::AccessEnd { actor, grant } => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
-                let stored = self.grant(&grant).ok_or(CommandResult::NotFound)?;
+                let stored = self.grants.get(&grant).ok_or(CommandResult::NotFound)?;
                 stored.access_end().ok_or(TeamFault::NotRequested)?;
                 Ok(self.end_access(entry, &actor, grant))
             }
@@ -253,39 +257,38 @@ impl State {
             }
         }
         let before = self.team_fields(name);
-        entry.touch(self.teams.insert(StoredTeamRow::Team(name.into(), description)));
+        self.teams.descriptions.insert(entry, name.into(), description);
         let fields = (before, self.team_fields(name));
         let event = AdminEvent { actor, action: AdminAction::TeamPut, target: name, name };
         self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 
-    fn team_remove(&mut self, entry: &mut Entry, actor: &str, name: String) -> CommandStepResult {
+    fn team_remove(&mut self, entry: &mut Entry, actor: &str, name: &str) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        if !self.has_team(&name) {
+        if !self.teams.contains(name) {
             return Err(CommandResult::NotFound);
         }
         // A role from SSO ends with the rule that gives it, and gives nothing without its team.
-        let mut holders = self.team_members(&name).filter(|user| !self.is_sso_role(user));
-        if self.objects_of(&name).next().is_some()
+        let mut holders = self.teams.team_members(name).filter(|user| !self.is_sso_role(user));
+        if self.teams.objects_of(name).next().is_some()
             || holders.next().is_some()
-            || self.teams.guardrails.contains_key(&GuardrailScope::Team(name.clone()))
-            || self.sso_rules_name_team(&name)
+            || self.teams.guardrails.contains_key(&GuardrailScope::Team(name.into()))
+            || self.sso_rules.mention_team(name)
         {
             return Err(TeamFault::NotEmpty.into());
         }
         drop(holders);
-        self.delete_sets_of_team(entry, actor, &name);
-        let fields = (self.team_fields(&name), Vec::new());
-        let event =
-            AdminEvent { actor, action: AdminAction::TeamRemove, target: &name, name: &name };
+        self.delete_sets_of_team(entry, actor, name);
+        let fields = (self.team_fields(name), Vec::new());
+        let event = AdminEvent { actor, action: AdminAction::TeamRemove, target: name, name };
         self.described_record(entry, event, &fields);
-        self.void_changes_of_team(entry, &name);
+        self.changes.void_of_team(entry, name);
         if self.version() >= RELEASE_1_2 {
-            self.retire_namespace(entry, &name);
+            self.teams.retire_namespace(entry, name);
         }
-        self.access.remove(entry, ReachRow::TeamReach(name.clone()));
-        self.teams.remove(entry, TeamRow::Team(name));
+        self.access.team_reach.remove(entry, name);
+        self.teams.descriptions.remove(entry, name);
         Ok(DONE)
     }
 
@@ -305,11 +308,10 @@ impl State {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         within("objects", objects.len(), limits::MOVED_OBJECTS)?;
         let is_missing = |object| self.object_name(object).is_none();
-        if to.is_some_and(|team| !self.has_team(team)) || objects.iter().any(is_missing) {
+        if to.is_some_and(|team| !self.teams.contains(team)) || objects.iter().any(is_missing) {
             return Err(CommandResult::NotFound);
         }
-        let is_guardrail =
-            |object: &TeamObject| matches!(object, TeamObject::Policy(it) if self.is_guardrail(it));
+        let is_guardrail = |object: &TeamObject| matches!(object, TeamObject::Policy(it) if self.teams.is_guardrail(it));
         if to.is_some() && objects.iter().any(is_guardrail) {
             return Err(TeamFault::TeamGuardrail.into());
         }
@@ -328,7 +330,7 @@ impl State {
         let (policies, others): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|it| matches!(it, TeamObject::Policy(_)));
         for policy in &policies {
-            if self.team_of(policy) != to {
+            if self.teams.team_of(policy) != to {
                 self.set_team(entry, actor, policy.clone(), None);
             }
         }
@@ -353,7 +355,7 @@ impl State {
             lock.terms.target.server.is_some_and(|id| objects.contains(&TeamObject::Server(id)))
         });
         let all = on_servers.map(|lock| TeamObject::Lock(lock.terms.id));
-        all.filter(|lock| self.team_of(lock).is_some()).collect()
+        all.filter(|lock| self.teams.team_of(lock).is_some()).collect()
     }
 
     /// Gives an object to a team, or makes it central, and records that if it is a change.
@@ -364,7 +366,7 @@ impl State {
         object: TeamObject,
         team: Option<&str>,
     ) {
-        let old = self.team_of(&object);
+        let old = self.teams.team_of(&object);
         if old == team {
             return;
         }
@@ -379,9 +381,11 @@ impl State {
         self.described_record(entry, event, &fields);
         match team {
             Some(team) => {
-                entry.touch(self.teams.insert(StoredTeamRow::Object(object, team.into())));
+                self.teams.owners.insert(entry, object, team.into());
             }
-            None => self.teams.remove(entry, TeamRow::Object(object)),
+            None => {
+                self.teams.owners.remove(entry, &object);
+            }
         }
     }
 
@@ -390,7 +394,7 @@ impl State {
             let mut fields =
                 Vec::from([("name", name.into()), ("description", description.clone())]);
             fields.extend(self.teams.namespaces.get(name).map(|it| ("namespace", it.clone())));
-            fields.extend(self.team_reach_fields(name));
+            fields.extend(self.access.team_reach_fields(name));
             fields
         })
     }
@@ -404,7 +408,8 @@ impl State {
                 self.describe(entry, object, 0, &self.team_fields(name));
             }
             TeamRow::Object(object) => {
-                let fields = describe::single("team", self.team_of(object).unwrap_or_default());
+                let fields =
+                    describe::single("team", self.teams.team_of(object).unwrap_or_default());
                 let name = self.object_name(object).unwrap_or_default();
                 let object = BaselineObject {
                     kind: ObjectKind::TeamObject.name(),
@@ -419,7 +424,7 @@ impl State {
                     target: &guardrails::target_of(scope),
                     name: "",
                 };
-                self.describe(entry, object, 0, &self.guardrail_fields(scope));
+                self.describe(entry, object, 0, &self.teams.guardrail_fields(scope));
             }
             TeamRow::FormerMarks(mark) => {
                 let object = BaselineObject {
@@ -427,7 +432,7 @@ impl State {
                     target: &namespaces::target_of(mark),
                     name: &mark.policy,
                 };
-                self.describe(entry, object, 0, &self.former_mark_fields(mark));
+                self.describe(entry, object, 0, &self.teams.former_mark_fields(mark));
             }
             TeamRow::Roles(_) | TeamRow::Namespace(_) => {}
         }

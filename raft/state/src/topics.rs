@@ -39,6 +39,12 @@ pub enum Topic {
     Vault,
 }
 
+impl Topic {
+    pub(crate) fn owner(name: &str) -> Self {
+        Self::Owner(UserKey::of(name))
+    }
+}
+
 /// The topics that one or more entries changed. An ordinary call changes none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed(BTreeSet<Topic>);

@@ -6,10 +6,10 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::audit::entry::{Entry, EntryMeta};
+use crate::audit::entry::Entry;
 use crate::command::{
-    AccessRecord, CaptureSetting, CredentialPut, ProposedChange, RELEASE_2_0, ReachOrigin,
-    ServerId, ServerOption, ServerPut, TeamObject, TokenHash, Upstream,
+    CaptureSetting, CredentialPut, ProposedChange, RELEASE_2_0, ReachOrigin, ServerId,
+    ServerOption, ServerPut, TeamObject, TokenHash, Upstream,
 };
 use crate::effects::CommandResult;
 use crate::{GATEWAY_ACTOR, State};
@@ -21,14 +21,13 @@ impl State {
         let mut state = self.clone();
         if self.version() < RELEASE_2_0 {
             // The restore records each object in the new log, so this entry is dropped.
-            let meta = EntryMeta { term: 0, log_index: 0, node: 0, stamp: None };
-            state.leave_former_defaults(&mut Entry::new(meta, self.now()));
+            state.leave_former_defaults(&mut Entry::uncommitted(self.now()));
         }
         state
     }
 
     pub(crate) fn leave_former_defaults(&mut self, entry: &mut Entry) {
-        let puts = Vec::from_iter(self.servers().filter_map(|server| {
+        let puts = Vec::from_iter(self.servers.iter().filter_map(|server| {
             Some(ServerPut {
                 actor: GATEWAY_ACTOR.into(),
                 server: server.id,
@@ -42,7 +41,9 @@ impl State {
         }
         let capture = self.capture();
         // Without a row, the limit follows the version by itself.
-        if self.has_capture_setting() && capture.limit_bytes == CaptureSetting::FORMER_LIMIT_BYTES {
+        if self.settings.has_capture_setting()
+            && capture.limit_bytes == CaptureSetting::FORMER_LIMIT_BYTES
+        {
             let raised = CaptureSetting { limit_bytes: CaptureSetting::REQUEST_LIMIT, ..capture };
             self.store_capture(entry, GATEWAY_ACTOR, raised);
         }
@@ -54,14 +55,14 @@ impl State {
 
     /// Under the former modes, an administrator saw the token of each role that they assigned.
     fn leave_former_two_person_mode(&mut self, entry: &mut Entry) {
-        let mode = self.two_person();
+        let mode = self.changes.two_person_mode();
         if mode == mode.current() {
             return;
         }
-        let assigned = self.staff().filter(|role| !self.is_sso_role(&role.user));
+        let assigned = self.roles.iter().filter(|role| !self.is_sso_role(&role.user));
         let tokens = assigned.map(|role| role.token).filter(TokenHash::is_usable);
         for token in Vec::from_iter(tokens) {
-            entry.touch(self.access.insert(AccessRecord::SeenToken(token)));
+            self.access.insert_seen_token(entry, token);
         }
         let change = ProposedChange::Setting(GATEWAY_ACTOR.into(), mode.current());
         drop(self.make_change(entry, change, None, 0));
@@ -71,7 +72,8 @@ impl State {
     /// does not allow that.
     #[must_use]
     pub fn needs_plain_http(&self, server: ServerId, upstream: &Upstream) -> bool {
-        let has_oauth = self.connector(&server).is_some_and(|it| upstream.url() == Some(&it.url));
+        let has_oauth =
+            self.connectors.get(&server).is_some_and(|it| upstream.url() == Some(&it.url));
         upstream.plain_http().is_none() && upstream.exposes_credentials(has_oauth)
     }
 
@@ -88,14 +90,14 @@ impl State {
         mut put: ServerPut,
         credentials: Vec<CredentialPut>,
     ) -> CommandResult {
-        let Some(revision) = self.server(&put.server).map(|server| server.revision) else {
+        let Some(revision) = self.servers.get(&put.server).map(|server| server.revision) else {
             return CommandResult::NotFound;
         };
         let is_new = |it: &CredentialPut| it.owner.is_none() && it.expected == 0;
         if revision != put.expected || !credentials.iter().all(is_new) {
             return CommandResult::Conflict { revision };
         }
-        let team = self.team_of_server(put.server).map(String::from);
+        let team = self.teams.team_of_server(put.server).map(String::from);
         for credential in credentials {
             let object = TeamObject::Credential(credential.name.clone());
             let result = self.credential_put(entry, credential);

@@ -310,7 +310,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     let unpacked = it.fixture.home.path().join("unpacked");
     unpack_folder(it.folder.path(), None, (&unpacked, UnpackPurpose::Read)).unwrap();
     let state = read_state(&unpacked).unwrap().state;
-    let keys = state.sealed_days().map(|(grant, day)| state.day_key(&grant, day));
+    let keys = state.day_keys.sealed_days().map(|(grant, day)| state.day_keys.get(&grant, day));
     let mut secrets = Vec::from_iter(keys.map(|key| match key {
         Some(tollbook_state::StoredDayKey::Sealed(sealed)) => sealed.bytes.to_vec(),
         other => panic!("{other:?}"),
@@ -329,7 +329,7 @@ fn erased_arguments_cannot_be_read_from_the_archive() {
     assert!(!it.run(&search).1.contains("pay "));
     it.wait_for(0);
     // Write-once storage has no credential either.
-    secrets.extend(state.credentials().map(|one| one.sealed.clone()));
+    secrets.extend(state.credentials.iter().map(|one| one.sealed.clone()));
     for kind in ["records", "payloads", "state", "changes"] {
         assert_eq!(holders(&secrets, kind), 0, "{kind}");
     }

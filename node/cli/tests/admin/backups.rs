@@ -117,7 +117,7 @@ fn an_earlier_backup_is_brought_up_to_date_and_usable_at_each_step() {
 /// Changes the token hash of the grant `live` in a backup's state.
 pub(crate) fn forge_token(backup: &Path) {
     let state = read_state(backup).unwrap().state;
-    let live = state.grant_by_label("live").unwrap().token;
+    let live = state.grants.by_label("live").unwrap().token;
     let rows = state.stored().map(|(key, mut value)| {
         if let Some(at) = value.windows(32).position(|part| part == live.0) {
             value[at] ^= 1;
@@ -223,7 +223,7 @@ fn a_backup_of_an_earlier_release_is_restored_and_says_what_was_not_checked() {
     assert_eq!(shown["state_signed"], false, "{shown}");
     assert!(text(&done.stderr).contains("not checked: this backup is from before"));
     let roles = Node::serve(&space.path().join("new")).json(&["role", "list"]);
-    let before = read_state(&made).unwrap().state.staff().count();
+    let before = read_state(&made).unwrap().state.roles.iter().count();
     assert!(before > 0 && roles.as_array().unwrap().len() == before, "{roles}");
 }
 

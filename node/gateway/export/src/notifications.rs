@@ -167,12 +167,12 @@ impl NotifiableEvents {
         let mut single = approvals(state, after, now, confirmation_link);
         single.extend(locks(state, after, now));
         single.extend(version_changes(state, after));
-        let broken = state.last_break_glass().filter(|broken| after < broken.time);
+        let broken = state.changes.last_break_glass().filter(|broken| after < broken.time);
         single.extend(broken.map(|broken| {
             let key = broken.time.0.to_string();
             Notification::new(NotificationKind::BreakGlass, broken.time, key)
                 .with("reason", &broken.reason)
-                .with("two_person", state.two_person().name())
+                .with("two_person", state.changes.two_person_mode().name())
         }));
         Self {
             single: ByTime::new(single.into_iter().map(|one| (one.time, one))),
@@ -215,7 +215,7 @@ fn sorted_names(items: &[(Micros, String)]) -> Vec<&str> {
 }
 
 fn locks(state: &State, after: Micros, now: Micros) -> impl Iterator<Item = Notification> {
-    let new = state.locks(now).filter(move |lock| after < lock.placed);
+    let new = state.locks.active(now).filter(move |lock| after < lock.placed);
     new.map(|StoredLock { terms, placed }| {
         Notification::new(NotificationKind::LockPlaced, *placed, terms.id.to_string())
             .with("lock", &terms.id.to_string())
@@ -228,8 +228,8 @@ fn locks(state: &State, after: Micros, now: Micros) -> impl Iterator<Item = Noti
 
 /// The state limits how often a server's changes are announced.
 fn version_changes(state: &State, after: Micros) -> impl Iterator<Item = Notification> {
-    state.servers().flat_map(move |server| {
-        let versions = state.software_versions(&server.id).iter();
+    state.servers.iter().flat_map(move |server| {
+        let versions = state.software.versions(&server.id).iter();
         versions.filter_map(move |version| {
             let notice = version.notice.as_ref().filter(|it| after < it.time)?;
             let key = format!("{} {}", server.name, notice.time.0);
@@ -256,14 +256,14 @@ fn approvals(
             .with("request", id)
             .with("expires", &iso_time(until))
     };
-    let calls = state.requests();
+    let calls = state.requests.iter();
     let calls = calls.filter(|one| is_new(one.status, one.asked, one.until));
     let calls = calls.filter_map(|request| {
-        let grant = state.grant(&request.grant)?;
+        let grant = state.grants.get(&request.grant)?;
         let notification = pending(&request.id, request.asked, request.until)
             .with("user", grant.owner.as_deref().unwrap_or_default())
             .with("grant", &grant.label)
-            .with("server", &state.server(&grant.server)?.name);
+            .with("server", &state.servers.get(&grant.server)?.name);
         let lists = request.named.iter().map(|named| &named.list);
         let approvers = lists.clone().flat_map(|it| it.groups.iter().chain(&it.users));
         let approvers = Vec::from_iter(approvers.map(String::as_str));
@@ -273,7 +273,7 @@ fn approvals(
             ..notification.with("tool", &request.tool).with_list("approvers", &approvers)
         })
     });
-    let changes = state.change_requests();
+    let changes = state.changes.iter();
     let changes = changes.filter(|one| is_new(one.status, one.asked, one.until));
     let changes = changes.map(|request| {
         let (author, change) = match &request.change {
@@ -295,8 +295,8 @@ fn approvals(
 }
 
 fn quarantined_tools(state: &State, after: Micros) -> Vec<(String, ByTime<String>)> {
-    let servers = state.servers().filter_map(|server| {
-        let tools = state.pins_of(server.id);
+    let servers = state.servers.iter().filter_map(|server| {
+        let tools = state.tools.pins_of(server.id);
         let tools = tools.map(|tool| (tool.changed.unwrap_or(tool.first_seen), tool));
         let tools = tools.filter(|(time, tool)| after < *time && state.is_quarantined(tool));
         let tools = ByTime::new(tools.map(|(time, tool)| (time, String::from(&*tool.name))));
@@ -320,12 +320,12 @@ fn quarantine(server: &str, tools: &[(Micros, String)]) -> Option<Notification> 
 pub fn expiring_tokens(state: &State, after: Micros, now: Micros) -> [BTreeMap<&str, Micros>; 2] {
     let [from, until] = [after, now].map(|time| Micros(time.0.saturating_add(EXPIRY_NOTICE_US)));
     let from = from.max(now);
-    let grants = state.grants_expiring(from, until).filter_map(|grant| {
+    let grants = state.grants.expiring(from, until).filter_map(|grant| {
         let expires = grant.expires?;
         let had_time = grant.created.0.saturating_add(EXPIRY_NOTICE_US) < expires.0;
         (had_time && grant.has_token()).then_some((&*grant.label, expires))
     });
-    let roles = state.staff().filter(|role| !state.is_sso_role(&role.user));
+    let roles = state.roles.iter().filter(|role| !state.is_sso_role(&role.user));
     let roles = roles.map(|role| (&*role.user, role.expires));
     let roles = roles.filter(|(_, expires)| from < *expires && *expires <= until);
     [grants.collect(), roles.collect()]

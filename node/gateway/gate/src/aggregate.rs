@@ -191,7 +191,9 @@ pub(crate) async fn end_idle_sessions(gateway: Arc<Gateway>) {
         gateway.sessions.merged.sweep(now);
         gateway.sessions.catalog.sweep(now);
         gateway.sessions.prepared_lists.sweep(now);
-        gateway.replica.read(|state| gateway.sessions.eras.retain(|id| state.server(id).is_some()));
+        gateway
+            .replica
+            .read(|state| gateway.sessions.eras.retain(|id| state.servers.get(id).is_some()));
         gateway.health.stopping.run_until_cancelled(servers::end_all(&gateway)).await;
     }
 }

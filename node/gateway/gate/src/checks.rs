@@ -216,7 +216,7 @@ impl CheckClient {
     }
 
     fn endpoint(&self, state: &State, name: &str) -> Option<Arc<CheckEndpoint>> {
-        let check = state.external_check(name)?;
+        let check = state.checks.get(name)?;
         let mut all = self.endpoints.lock();
         let known = all.get(name);
         if let Some(known) = known.filter(|known| known.revision == check.revision) {
@@ -228,14 +228,14 @@ impl CheckClient {
             target: check_target(&check.settings),
             usage: known.map_or_else(|| Arc::new(CheckUsage::new()), |it| Arc::clone(&it.usage)),
         });
-        all.retain(|name, _| state.external_check(name).is_some());
+        all.retain(|name, _| state.checks.get(name).is_some());
         all.insert(name.to_owned(), Arc::clone(&endpoint));
         Some(endpoint)
     }
 
     /// A check's series exist from its first scrape, so that its first failure is an increase.
     pub(crate) fn scrape(&self, state: &State, scrape: &mut Scrape) {
-        for name in state.external_checks().map(|check| &*check.name) {
+        for name in state.checks.iter().map(|check| &*check.name) {
             let Some(endpoint) = self.endpoint(state, name) else { continue };
             let CheckUsage { allowed, denied, failed, seconds, .. } = &*endpoint.usage;
             for (decision, count) in [("allow", allowed), ("deny", denied), ("failed", failed)] {

@@ -135,7 +135,7 @@ async fn record_choice(
 
 /// `None` unless the dialog is for a request of this grant, or of one of its parts.
 fn review_of(state: &State, grant: &Grant, dialog: &str, rejects: bool) -> Option<CallReview> {
-    let request = state.request(request_of(dialog)?)?;
+    let request = state.requests.get(request_of(dialog)?)?;
     let parent = state.parent_of(&request.grant).map(|parent| parent.id);
     let is_own = request.grant == grant.id || parent == Some(grant.id);
     let is_allowed = request.options.owner == Some(OwnerProof::Client);

@@ -41,7 +41,7 @@ pub(crate) fn verify(
         return Err(Unauthenticated::Expired);
     }
     let is_for_endpoint = token.server.is_none() || token.server == inbound.server;
-    if !is_for_endpoint || !replica.read(|state| state.has_used_proof(&entry)) {
+    if !is_for_endpoint || !replica.read(|state| state.senders.has_used_proof(&entry)) {
         return Err(Unauthenticated::Unknown);
     }
     if token.key.as_deref() != proven {

@@ -166,8 +166,9 @@ impl Committers {
         let found = self.replica.read(|state| {
             let plan = self.plan(state, grant, wanted);
             let commits = wanted.commits || plan.level > CaptureLevel::None;
-            (commits && state.version() >= EVIDENCE)
-                .then(|| (plan, state.day_key(&grant, day), state.payload_generation()))
+            (commits && state.version() >= EVIDENCE).then(|| {
+                (plan, state.day_keys.get(&grant, day), state.credentials.payload_generation())
+            })
         });
         let Some((mut plan, mut stored, generation)) = found else {
             return Ok(None);
@@ -179,7 +180,7 @@ impl Committers {
             stored = Box::pin(key).await.map_err(|_late| Refusal::PastAdmit)??;
         }
         // An erasure stops no call. Its record explains why the day's later arguments are missing.
-        if stored.is_none() && self.replica.read(|state| state.has_had_day_key(&grant, day)) {
+        if stored.is_none() && self.replica.read(|state| state.day_keys.has_had(&grant, day)) {
             plan.is_required = plan.is_required_by_policy;
         }
         let secret = if stored.is_some() { secret? } else { None };

@@ -59,10 +59,10 @@ pub(crate) async fn obtain(
     grant: GrantId,
     day: u32,
 ) -> Result<Option<StoredDayKey>, Refusal> {
-    if !replica.read(|state| state.has_had_day_key(&grant, day)) {
+    if !replica.read(|state| state.day_keys.has_had(&grant, day)) {
         create(replica, grant, day).await?;
     }
-    let stored = replica.read(|state| state.day_key(&grant, day));
+    let stored = replica.read(|state| state.day_keys.get(&grant, day));
     if stored != Some(StoredDayKey::OnDisk) {
         return Ok(stored);
     }
@@ -102,7 +102,7 @@ async fn create(replica: &Replica, grant: GrantId, day: u32) -> Result<(), Refus
 /// Random bytes are the sealed form of a random key, so this needs no secret. None if the key would
 /// be plaintext and there is no room for it.
 fn new_key(state: &State, grant: GrantId, day: u32, bytes: [u8; 32]) -> Option<Command> {
-    match state.payload_generation() {
+    match state.credentials.payload_generation() {
         Some(generation) if state.version() >= SEALED_DAY_KEYS => Some(Command::SealedKeysPut {
             grant,
             keys: vec![(day, SealedDayKey { generation, bytes })],

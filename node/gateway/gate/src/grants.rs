@@ -83,7 +83,8 @@ impl Grant {
     /// None if its server does not exist, or is not of the kind that the request is for.
     fn of(state: &State, grant: &StoredGrant, presented: &Presented) -> Option<Self> {
         let server = state
-            .server(&grant.server)
+            .servers
+            .get(&grant.server)
             .filter(|server| server.upstream.is_hooks() == presented.is_hook)?;
         Some(Self(Arc::new(GrantSnapshot {
             id: grant.id,
@@ -93,7 +94,7 @@ impl Grant {
             user: process_user(state, server, &grant.id),
             upstream: server.upstream.clone(),
             policy: grant.policy.clone(),
-            is_connected: state.connector(&grant.server).is_some(),
+            is_connected: state.connectors.get(&grant.server).is_some(),
             party: party_of(state, grant),
             presented: presented.clone(),
         })))
@@ -116,8 +117,8 @@ impl Grant {
         } = &**self;
         (*id, *server, *revision, policy) == (grant.id, grant.server, grant.revision, &grant.policy)
             && *party == party_of(state, grant)
-            && *is_connected == state.connector(server).is_some()
-            && state.server(server).is_some_and(|now| {
+            && *is_connected == state.connectors.get(server).is_some()
+            && state.servers.get(server).is_some_and(|now| {
                 (now.revision, &now.upstream) == (*server_revision, upstream)
                     && *user == process_user(state, now, id)
             })
@@ -177,7 +178,7 @@ impl Grant {
     /// The evidence about the sender, beyond the token, for the audit log.
     pub(crate) fn evidence(&self, state: &State) -> SenderEvidence {
         let holder = state.parent_of(&self.id).map_or(self.id, |parent| parent.id);
-        self.presented.sender.evidence(state.binding(&holder))
+        self.presented.sender.evidence(state.senders.binding(&holder))
     }
 
     /// Whether this represents the gateway itself rather than a client.
@@ -215,31 +216,32 @@ fn is_same(one: &TokenHash, other: &TokenHash) -> Choice {
 fn party_of(state: &State, grant: &StoredGrant) -> Party {
     let holder = state.token_holder(grant);
     let user = state.acting_user(holder);
-    let user = user.and_then(|_| state.grant_history(&holder.id)?.user);
+    let user = user.and_then(|_| state.directory.grant_history(&holder.id)?.user);
     user.map_or(Party::Grant(holder.id), Party::User)
 }
 
 /// The user whose home a stdio server's process gets. Other servers need no lookup.
 pub(crate) fn process_user(state: &State, server: &Server, grant: &GrantId) -> Option<UserId> {
     server.upstream.stdio()?;
-    if let Some(grant) = state.grant(grant) {
+    if let Some(grant) = state.grants.get(grant) {
         state.acting_user(grant)?;
     }
-    state.grant_history(grant)?.user
+    state.directory.grant_history(grant)?.user
 }
 
 /// The grant for the gateway's own requests to a server. It has no policy, so it cannot admit a
 /// call.
 pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
-    let server = state.server(&id)?;
-    let is_connected = state.connector(&id).is_some();
+    let server = state.servers.get(&id)?;
+    let is_connected = state.connectors.get(&id).is_some();
     if server.upstream.is_hooks() {
         return None;
     }
     // A server's OAuth tokens are looked up through a grant.
     let any = || {
         state
-            .grants_on(id)
+            .grants
+            .on_server(id)
             .filter(|grant| grant.revoked_at.is_none())
             .find(|grant| !state.is_grant_suspended(&grant.id))
     };
@@ -310,7 +312,7 @@ pub(crate) fn authenticate(
     let grant = live(replica, id, presented, |state, grant| match inbound.server {
         Some(server) if server == grant.server => Grant::of(state, grant, presented),
         _ if is_hook => Grant::of(state, grant, presented),
-        _ if state.server(&grant.server).is_some_and(|it| it.upstream.is_hooks()) => None,
+        _ if state.servers.get(&grant.server).is_some_and(|it| it.upstream.is_hooks()) => None,
         None => inbound.aggregate.map(|_| Grant::whole(state, grant, presented)),
         Some(server) => {
             let (_, part) = state.parts_of(grant).find(|(_, part)| part.server == server)?;
@@ -341,13 +343,13 @@ fn signed_in(
     let hash = token.hash();
     let wall = replica.now();
     replica.read(|state| {
-        let sign_in = state.sign_in(&id).ok_or(Unauthenticated::Unknown)?;
+        let sign_in = state.sign_ins.get(&id).ok_or(Unauthenticated::Unknown)?;
         let pair = sign_in.tokens.iter().rfind(|pair| is_same(&pair.access, &hash).into());
         let pair = pair.ok_or(Unauthenticated::Unknown)?;
         if wall.max(state.now()) >= pair.until {
             return Err(Unauthenticated::Expired);
         }
-        if state.sign_in_key(&id) != sender.dpop_key() {
+        if state.senders.sign_in_key(&id) != sender.dpop_key() {
             let fault =
                 sender.dpop_key().map_or(SenderFault::ProofMissing, |_| SenderFault::ProofKey);
             return Err(Unauthenticated::Sender(fault, Some(sign_in.grant)));
@@ -420,7 +422,7 @@ fn live<T>(
 ) -> Result<T, Refusal> {
     let wall = replica.now();
     let found = replica.read(|state| {
-        let grant = state.grant(&id);
+        let grant = state.grants.get(&id);
         // Use the later of the wall clock and Raft log time, which decides at admission anyway.
         let now = wall.max(state.now());
         let holder = grant.map(|grant| state.token_holder(grant));
@@ -451,7 +453,7 @@ fn live<T>(
             return Err(Unauthenticated::NotYet);
         }
         let holder = holder.map_or(id, |holder| holder.id);
-        let checked = presented.sender.check(state.binding(&holder), now);
+        let checked = presented.sender.check(state.senders.binding(&holder), now);
         checked.map_err(|fault| Unauthenticated::Sender(fault, Some(holder)))?;
         if state.is_grant_suspended(&id) {
             return Err(Unauthenticated::Suspended(holder));

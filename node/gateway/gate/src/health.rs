@@ -114,11 +114,12 @@ impl Health {
 
     pub(crate) fn note_whole_list(&self, server: ServerId, listed: &BTreeSet<&str>) {
         self.replica.read(|state| {
-            let names = state.tools_of(server).map(|tool| &tool.name);
+            let names = state.tools.of_server(server).map(|tool| &tool.name);
             let missing = names.filter(|name| !listed.contains(name.as_str())).cloned().collect();
             let mut withdrawn = self.withdrawn_tools.lock();
             withdrawn.insert(server, missing);
-            withdrawn.retain(|server, names| !names.is_empty() && state.server(server).is_some());
+            withdrawn
+                .retain(|server, names| !names.is_empty() && state.servers.get(server).is_some());
         });
     }
 
@@ -137,7 +138,7 @@ impl Health {
         self.replica.read(|state| {
             let mut failures = self.list_failures.lock();
             failures.insert(server, failure);
-            failures.retain(|server, _| state.server(server).is_some());
+            failures.retain(|server, _| state.servers.get(server).is_some());
         });
     }
 
@@ -179,7 +180,7 @@ impl Health {
     /// The value of [`CLUSTER_HEADER`]. Anyone can read it, so it does not reveal the log ID.
     pub fn cluster_mark(&self) -> String {
         let hash = |log: &AuditLogOrigin| blake3::hash(log.origin.as_bytes());
-        let hash = self.replica.read(|state| state.genesis().map(hash));
+        let hash = self.replica.read(|state| state.cluster.genesis().map(hash));
         hash.map(|hash| format!("{:.16}", hash.to_hex())).unwrap_or_default()
     }
 
@@ -205,10 +206,10 @@ impl Health {
     fn part(&self) -> MembershipRole {
         let me = self.node;
         self.replica.read(|state| {
-            let member = state.members().nodes.iter().find(|m| m.node == me);
+            let member = state.cluster.members().nodes.iter().find(|m| m.node == me);
             match member.map(|member| member.role) {
                 Some(MemberRole::Voter) => MembershipRole::Voter,
-                None if state.is_removed(me) => MembershipRole::Removed,
+                None if state.cluster.is_removed(me) => MembershipRole::Removed,
                 Some(MemberRole::Learner) | None => MembershipRole::Learner,
             }
         })

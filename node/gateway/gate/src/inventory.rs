@@ -56,21 +56,21 @@ impl<'t> Difference<'t> {
         let caller = grant.and_then(|grant| caller(state, server, grant));
         let is_personal = is_personal(state, server);
         let scope = if is_personal && state.version() >= RELEASE_2_0 {
-            grant.and_then(|id| state.grant(&id)).map(|grant| state.personal_scope(grant))
+            grant.and_then(|id| state.grants.get(&id)).map(|grant| state.personal_scope(grant))
         } else {
             None
         };
         let names: HashSet<&str> = page.iter().map(|tool| &*tool.name).collect();
         // Another caller may still get the tool, so keep it for review while there is room.
-        let new = names.iter().filter(|name| state.tool(server, name).is_none());
-        let is_full = state.pins_of(server).count() + new.count() > limits::TOOLS;
-        let droppable = state.tools_of(server).filter(|tool| {
+        let new = names.iter().filter(|name| state.tools.get(server, name).is_none());
+        let is_full = state.tools.pins_of(server).count() + new.count() > limits::TOOLS;
+        let droppable = state.tools.of_server(server).filter(|tool| {
             tool.accepted.is_none() && (is_full || tool.is_review_over(state.now()))
         });
         let gone = droppable
             .filter(|tool| extent.is_first && extent.is_last && !names.contains(&*tool.name));
         let gone: Vec<String> = gone.map(|tool| tool.name.clone()).collect();
-        let mut room = state.pins_of(server).count() - gone.len()..limits::TOOLS;
+        let mut room = state.tools.pins_of(server).count() - gone.len()..limits::TOOLS;
         let changed = page.iter().filter(|tool| {
             tool.name.len() <= limits::TOOL_NAME_BYTES
                 && (!state.is_listing_unchanged(server, &tool.name, &tool.hash, caller.as_ref())
@@ -80,12 +80,12 @@ impl<'t> Difference<'t> {
                         &tool.hash,
                         tool.definition.text().len(),
                     ))
-                && (state.tool(server, &tool.name).is_some() || room.next().is_some())
+                && (state.tools.get(server, &tool.name).is_some() || room.next().is_some())
         });
         let changed: Vec<_> = changed.take(limits::TOOLS).collect();
         let is_same = changed.is_empty()
             && gone.is_empty()
-            && !state.inventory(server).is_in_first_list(state.now())
+            && !state.tools.inventory(server).is_in_first_list(state.now())
             && !scope.is_some_and(|scope| state.is_first_list(server, scope));
         (!is_same && state.version() >= TOOL_CONTROL).then(|| Self {
             listing: Listing {
@@ -119,11 +119,11 @@ impl<'t> Difference<'t> {
 /// The caller that a list belongs to: a user if the server identifies users by their credentials,
 /// and otherwise the grant.
 fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller> {
-    let grant = state.grant(&grant)?;
+    let grant = state.grants.get(&grant)?;
     if state.version() < TOOL_VARIANTS {
         return None;
     }
-    let gets_headers = !state.server(&server)?.upstream.passed().is_empty();
+    let gets_headers = !state.servers.get(&server)?.upstream.passed().is_empty();
     let is_personal = is_personal(state, server);
     Some(ListCaller {
         account: if is_personal && !gets_headers {
@@ -148,9 +148,9 @@ pub(crate) struct ComparedList {
 /// Whether a server knows which user calls, so that its lists may differ by user.
 pub(crate) fn is_personal(state: &State, server: ServerId) -> bool {
     let is_own = |one: &Reference| matches!(one, Reference::Own(_) | Reference::Exchange(_));
-    let route = state.server(&server).and_then(|server| Route::new(&server.upstream).ok());
+    let route = state.servers.get(&server).and_then(|server| Route::new(&server.upstream).ok());
     route.is_some_and(|route| route.references().any(is_own))
-        || state.connector(&server).is_some_and(|connector| connector.each_owner)
+        || state.connectors.get(&server).is_some_and(|connector| connector.each_owner)
 }
 
 /// Records what has changed, and returns the entry that the grant's client gets for each tool.
@@ -234,8 +234,8 @@ fn standing<'s>(
     server: ServerId,
     tool: &ListedTool,
 ) -> (ToolState, Option<&'s Definition>) {
-    let stored = state.tool(server, &tool.name);
-    state.standing(server, stored, Some((tool.hash, tool.shape)))
+    let stored = state.tools.get(server, &tool.name);
+    state.pin_state(server, stored, Some((tool.hash, tool.shape)))
 }
 
 fn entry(state: &State, server: ServerId, tool: &ListedTool) -> ListEntry {

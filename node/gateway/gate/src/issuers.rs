@@ -153,9 +153,9 @@ impl IssuerVerifier {
             (now < cached.until && *cached.token == *token).then(|| Arc::clone(&cached.verified))?
         };
         let is_current = self.replica.read(|state| {
-            let issuer = state.issuer(&verified.proof.issuer);
+            let issuer = state.issuers.get(&verified.proof.issuer);
             issuer.is_some_and(|issuer| issuer.revision == verified.proof.revision)
-                && verified.grant.is_some_and(|id| !state.is_revoked(&id))
+                && verified.grant.is_some_and(|id| !state.grants.is_revoked(&id))
         });
         is_current.then_some(verified)
     }
@@ -215,7 +215,7 @@ impl IssuerVerifier {
     /// Keeps the keys of all issuers fresh. Never returns.
     pub async fn keep_fresh(&self) {
         loop {
-            let issuers = self.replica.read(|state| Vec::from_iter(state.issuers().cloned()));
+            let issuers = self.replica.read(|state| Vec::from_iter(state.issuers.iter().cloned()));
             let exists = |name: &String| issuers.iter().any(|issuer| issuer.name == *name);
             self.keys.lock().retain(|name, _| exists(name));
             let refresh = |issuer: Arc<TrustedIssuer>| async move { self.refresh(&issuer).await };
@@ -233,7 +233,7 @@ fn issuer_of(
 ) -> Result<Arc<TrustedIssuer>, JwtFault> {
     let named = if usage == IssuerUse::Workload { jwt.issuer() } else { jwt.text("iss") };
     let named = named.ok_or(JwtFault::Issuer)?;
-    let issuers = state.issuers();
+    let issuers = state.issuers.iter();
     let mut issuers = issuers
         .filter(|one| one.settings.usage == usage && one.settings.issuer == named)
         .peekable();

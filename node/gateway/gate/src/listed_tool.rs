@@ -34,22 +34,22 @@ impl ListedTool {
     /// back to the hash without client directives if the cluster or a pin from a file knows only
     /// that.
     pub fn candidates(&mut self, state: &State, server: ServerId) -> Vec<Definition> {
-        let tool = state.tool(server, &self.name);
-        let stored = || tool.into_iter().flat_map(|tool| state.definitions_of(tool));
+        let tool = state.tools.get(server, &self.name);
+        let stored = || tool.into_iter().flat_map(|tool| state.tools.definitions_of(tool));
         let is_pinned =
             |all: &ToolHashes| all.get(&self.name).is_some_and(|it| it.contains(&self.base_hash));
-        let is_pinned = state.pinned_hashes(server).is_some_and(is_pinned)
+        let is_pinned = state.tools.pinned_hashes(server).is_some_and(is_pinned)
             && stored().all(|one| one.hash != self.base_hash);
         if is_pinned || state.version() < CLIENT_VIEWS {
             self.hash = self.base_hash;
         }
-        let mut accepted = tool.into_iter().flat_map(|tool| state.accepted_of(tool));
+        let mut accepted = tool.into_iter().flat_map(|tool| state.tools.accepted_of(tool));
         match accepted.find(|one| one.hash == self.hash) {
             // An earlier release may have stored directives under this hash, which the server now
             // omits.
             Some(same) => {
                 let has_meta = same.text.as_ref().is_some_and(|text| text.contains("\"_meta\""));
-                let is_pinning = state.inventory(server).on_change != OnChange::Note;
+                let is_pinning = state.tools.inventory(server).on_change != OnChange::Note;
                 Vec::from_iter(
                     (has_meta && is_pinning && self.directives.is_none()).then(|| same.clone()),
                 )

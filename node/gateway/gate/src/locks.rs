@@ -21,14 +21,14 @@ pub(crate) fn is_locked(
 ) -> bool {
     replica.read(|state| {
         let lock = || state.lock_on(server, grant, tool, replica.now().max(state.now()));
-        (state.has_locks() && lock().is_some())
+        (state.locks.any() && lock().is_some())
             || grant.is_some_and(|grant| state.is_grant_suspended(grant))
     })
 }
 
 impl Grant {
     pub(crate) fn has_locked_call(&self, replica: &Replica, calls: &[&Call]) -> bool {
-        replica.read(State::has_locks)
+        replica.read(|state| state.locks.any())
             && calls
                 .iter()
                 .any(|call| self.is_locked(replica, self.locked_tool(replica, call).as_deref()))
@@ -42,7 +42,7 @@ impl Grant {
             if call.method() == "tasks/cancel" {
                 return None;
             }
-            replica.read(|state| state.tool_of_task(self.id, task).map(SmolStr::new))
+            replica.read(|state| state.tasks.tool_of(self.id, task).map(SmolStr::new))
         })
     }
 

@@ -75,9 +75,9 @@ async fn end_stdio(gateway: Arc<Gateway>) {
         let now = gateway.replica.now();
         let live = |holder: &ProcessOwner| {
             gateway.replica.read(|state| {
-                let grant = state.grant(&holder.grant);
+                let grant = state.grants.get(&holder.grant);
                 let grant = grant.filter(|grant| grant.server == holder.server);
-                let server = state.server(&holder.server);
+                let server = state.servers.get(&holder.server);
                 let over = |end: Option<Micros>| end.is_some_and(|end| end <= now);
                 let is_live =
                     grant.is_some_and(|grant| grant.revoked_at.is_none() && !over(grant.expires));
@@ -129,13 +129,17 @@ pub async fn refresh_issuer_keys(gateway: Arc<Gateway>) {
 
 /// Whether a folder's server, and its user, grant or package, still exist.
 fn is_needed(folder: &ServerFolder, state: &State) -> bool {
-    let Some(server) = state.server(&folder.server) else {
+    let Some(server) = state.servers.get(&folder.server) else {
         return false;
     };
     match &folder.purpose {
         FolderPurpose::Server => true,
-        FolderPurpose::User(id) => state.user(id).is_some_and(|user| !user.names.is_empty()),
-        FolderPurpose::Grant(id) => state.grant(id).is_some_and(|grant| grant.revoked_at.is_none()),
+        FolderPurpose::User(id) => {
+            state.directory.get(id).is_some_and(|user| !user.names.is_empty())
+        }
+        FolderPurpose::Grant(id) => {
+            state.grants.get(id).is_some_and(|grant| grant.revoked_at.is_none())
+        }
         FolderPurpose::Package(name) => {
             let stdio = server.upstream.stdio();
             stdio.and_then(|stdio| package_folder_name(stdio.command)).as_ref() == Some(name)

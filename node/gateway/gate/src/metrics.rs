@@ -161,8 +161,8 @@ impl Metrics {
         // Calls wait for this lock, so the series are written after it is released.
         let mut servers = self.servers.write();
         let mut labelled = Vec::new();
-        servers.retain(|id, _| state.server(id).is_some());
-        for server in state.servers() {
+        servers.retain(|id, _| state.servers.get(id).is_some());
+        for server in state.servers.iter() {
             if servers.len() < LABELLED_SERVERS_MAX || servers.contains_key(&server.id) {
                 let metrics = servers.entry(server.id).or_insert_with(ServerMetrics::new);
                 labelled.push((&server.name, metrics.clone()));

@@ -40,7 +40,7 @@ pub async fn check(gateway: &Arc<Gateway>) {
 fn check_all(gateway: &Gateway) {
     let now = gateway.replica.now();
     let state = gateway.replica.copy();
-    let found = state.servers().filter_map(|server| {
+    let found = state.servers.iter().filter_map(|server| {
         let grant = active_grant(&state, server.id, now)?;
         Some((server.id, check_server(gateway, server, grant)?))
     });
@@ -50,7 +50,7 @@ fn check_all(gateway: &Gateway) {
 
 /// One of a server's active grants.
 fn active_grant(state: &State, server: ServerId, now: Micros) -> Option<GrantId> {
-    let mut unrevoked = state.grants_on(server).filter(|grant| grant.revoked_at.is_none());
+    let mut unrevoked = state.grants.on_server(server).filter(|grant| grant.revoked_at.is_none());
     unrevoked.find(|grant| grant.expires.is_none_or(|end| now < end)).map(|grant| grant.id)
 }
 
@@ -74,7 +74,7 @@ fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<Se
     }
     let url = server.upstream.url()?;
     let affects_all = gateway.replica.read(|state| {
-        let connector = state.connector(&server.id);
+        let connector = state.connectors.get(&server.id);
         connector.is_some_and(|it| !it.each_owner || it.url != url)
     });
     let bearer = affects_all.then(|| gateway.servers.broker.bearer(grant, url))?;
@@ -171,14 +171,14 @@ pub(crate) fn note_rejected(gateway: &Gateway, grant: &Grant, refusal: &Refusal)
 
 /// The grant's owner, if each user has their own account at its server.
 fn own_account(state: &State, grant: &Grant) -> Option<String> {
-    let owner = state.grant(&grant.id)?.owner.clone().unwrap_or_default();
+    let owner = state.grants.get(&grant.id)?.owner.clone().unwrap_or_default();
     is_personal(state, grant.server).then_some(owner)
 }
 
 /// Whether an account is connected for the grant. It is ordinary that a user has none yet.
 fn has_tokens(state: &State, grant: &Grant) -> bool {
-    let owner = state.grant(&grant.id).and_then(|it| it.owner.as_deref());
-    let tokens = match state.connector(&grant.server) {
+    let owner = state.grants.get(&grant.id).and_then(|it| it.owner.as_deref());
+    let tokens = match state.connectors.get(&grant.server) {
         Some(connector) => {
             let owner = if connector.each_owner { owner } else { None };
             state.credential(owner, &server_tokens(&grant.server))

@@ -105,7 +105,7 @@ impl Outages {
             let is_explained = failures.last.reason == NO_CREDENTIAL
                 || found.contains_key(server)
                 || checked.contains_key(server);
-            !is_explained && state.server(server).is_some()
+            !is_explained && state.servers.get(server).is_some()
         });
         *checked = found;
     }
@@ -114,7 +114,7 @@ impl Outages {
     pub(crate) fn all(&self, state: &State, now: Moment) -> BTreeMap<String, ServerOutage> {
         let checked = self.checked.lock();
         let observed = self.observed.lock();
-        let all = state.servers().filter_map(|server| {
+        let all = state.servers.iter().filter_map(|server| {
             let failures = observed.get(&server.id);
             let failures =
                 failures.filter(|it| it.affect_everyone(server, now) && !it.last.is_unreachable());

@@ -55,8 +55,9 @@ pub(crate) fn allows_skills(policy: &PolicyStack) -> bool {
 fn manifests_over(state: &State, server: ServerId, uri: &str) -> Option<Vec<String>> {
     let is_over =
         |name: &str| name.strip_prefix(SKILL_PREFIX).is_some_and(|it| is_in_skill(it, uri));
-    let mut skills = state.pins_of(server).filter(|pin| is_over(&pin.name)).peekable();
+    let mut skills = state.tools.pins_of(server).filter(|pin| is_over(&pin.name)).peekable();
     skills.peek()?;
-    let texts = skills.flat_map(|pin| state.accepted_of(pin)).filter_map(|it| it.text.as_deref());
+    let texts =
+        skills.flat_map(|pin| state.tools.accepted_of(pin)).filter_map(|it| it.text.as_deref());
     Some(texts.filter_map(|text| edit::field(text, &["skill"])).map(str::to_owned).collect())
 }

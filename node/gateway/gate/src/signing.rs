@@ -74,13 +74,13 @@ impl RequestSigner {
     pub fn schedule(&self) -> Vec<ScheduledKey> {
         let now = self.replica.now();
         self.replica.read(|state| {
-            let mut later = state.signing_keys().skip(1).map(|(from, _)| from);
+            let mut later = state.credentials.signing_keys().skip(1).map(|(from, _)| from);
             let one = |(at, (from, credential)): (usize, (Micros, &Credential))| ScheduledKey {
                 name: credential.name.clone(),
                 from: from.max(credential.set),
                 phase: phase(at == 0, from, later.next(), now),
             };
-            state.signing_keys().enumerate().map(one).collect()
+            state.credentials.signing_keys().enumerate().map(one).collect()
         })
     }
 
@@ -98,8 +98,8 @@ impl RequestSigner {
     /// The published keys as a JWKS. None if this node cannot decrypt one of them.
     pub(crate) async fn published(&self) -> Option<Value> {
         let is_awaited = |state: &State| {
-            state.signing_keys().next().is_none()
-                && state.servers().any(|server| server.upstream.signs_requests())
+            state.credentials.signing_keys().next().is_none()
+                && state.servers.iter().any(|server| server.upstream.signs_requests())
         };
         // Another node may have created the first key, and signed with it, a moment ago.
         if self.replica.read(is_awaited) {

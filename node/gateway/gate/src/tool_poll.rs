@@ -255,8 +255,8 @@ async fn records_by_server(gateway: &Gateway) -> BTreeMap<ServerId, u64> {
     let state = gateway.replica.copy();
     let counting = tokio::task::spawn_blocking(move || {
         let mut counted = BTreeMap::new();
-        for grant in state.grants() {
-            *counted.entry(grant.server).or_default() += state.gs(&grant.id);
+        for grant in state.grants.iter() {
+            *counted.entry(grant.server).or_default() += state.record_counts.gs(&grant.id);
         }
         counted
     });

@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
 async fn show(State(context): State<Arc<AdminContext>>) -> Result<Response, AdminApiError> {
     let trust = checkpoint::trust_text(&context.audit_log);
     let status = context.replica.read(|state| {
-        let changes = state.log_key_changes();
+        let changes = state.cluster.log_key_changes();
         let described = changes.iter().map(|change| LogKeyChangeInfo {
             time: times::time(change.time),
             actor: change.actor.clone(),
@@ -52,7 +52,7 @@ async fn show(State(context): State<Arc<AdminContext>>) -> Result<Response, Admi
             leaked: !change.is_planned,
         });
         LogKeyStatus {
-            key: state.log_key().unwrap_or_default().to_owned(),
+            key: state.cluster.log_key().unwrap_or_default().to_owned(),
             plugin_key: changes.last().and_then(|change| change.plugin_key.clone()),
             changes: described.collect(),
             trust,
@@ -88,7 +88,7 @@ async fn rotate(
     context.probe.wait_until_applied().await;
     // Wait for the new key's first checkpoint, so that a new trust file works at once.
     let changed = context.replica.read(|state| {
-        let newest = state.log_key_changes().last();
+        let newest = state.cluster.log_key_changes().last();
         newest.map_or(0, |change| change.index)
     });
     let mut signed = context.audit_log.signed.subscribe();

@@ -19,9 +19,9 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
 
 pub(crate) fn export(state: &State) -> SettingsConfig {
     SettingsConfig {
-        two_person: Some(state.two_person()),
+        two_person: Some(state.changes.two_person_mode()),
         capture: Some(capture::config(state.capture(), state.version())),
-        retention: state.retention_us().map(|us| retention::written(Some(us))),
+        retention: state.settings.retention_us().map(|us| retention::written(Some(us))),
     }
 }
 

@@ -72,8 +72,8 @@ impl AuditLog {
     /// Tells [`Self::evicted`] what the replicated state and this node's segments are now.
     pub fn refresh_evicted(&self) {
         let known = self.cluster.read(|state| {
-            let evicted = state.evicted()?;
-            let retained_from = state.pruned().map_or(0, |pruned| pruned.before);
+            let evicted = state.log.evicted()?;
+            let retained_from = state.log.pruned().map_or(0, |pruned| pruned.before);
             Some((retained_from, evicted.boundary.before, evicted.catalog))
         });
         if let Some((retained_from, before, catalog)) = known

@@ -263,7 +263,7 @@ impl AuditLogCounter<'_> {
         let old = counts.last_used.iter().filter(|(_, time)| **time < oldest.0);
         let mut old: Vec<String> = old.map(|(grant, _)| grant.clone()).collect();
         drop(counts);
-        let exists = |id| self.audit_log.cluster.read(|it| it.grant(&id).is_some());
+        let exists = |id| self.audit_log.cluster.read(|it| it.grants.get(&id).is_some());
         old.retain(|grant| !grant.as_bytes().try_into().map(GrantId).is_ok_and(exists));
         old
     }

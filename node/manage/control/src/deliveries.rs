@@ -69,7 +69,7 @@ impl Deliveries {
     /// The last attempts of the destinations that exist.
     pub(crate) fn attempts(&self, state: &State) -> BTreeMap<String, DeliveryAttempt> {
         let mut attempts = self.attempts.lock();
-        attempts.retain(|name, _| state.destination(name).is_some());
+        attempts.retain(|name, _| state.destinations.get(name).is_some());
         attempts.clone()
     }
 

@@ -161,10 +161,11 @@ pub(crate) fn check(state: &State) -> Vec<Diagnosis> {
     if state.version() < RELEASE_2_0 {
         return Vec::new();
     }
-    let reach = state.servers().flat_map(|server| of_server(&server.name, &server.upstream));
-    let reach = reach.chain(state.teams().flat_map(|(it, _)| of_team(it, state.team_reach(it))));
+    let reach = state.servers.iter().flat_map(|server| of_server(&server.name, &server.upstream));
+    let reach = reach
+        .chain(state.teams.iter().flat_map(|(it, _)| of_team(it, state.access.team_reach(it))));
     let mut messages = Vec::from_iter(reach.map(|reach| reach.finding()));
-    let mut of_grants = state.grants_after("").filter_map(of_grant);
+    let mut of_grants = state.grants.after_label("").filter_map(of_grant);
     messages.extend(of_grants.by_ref().take(GRANTS_NAMED_MAX).map(|reach| reach.finding()));
     let more = of_grants.count();
     if more > 0 {
@@ -178,9 +179,10 @@ pub(crate) fn check(state: &State) -> Vec<Diagnosis> {
             role.user
         )
     }));
-    messages.extend(state.servers().flat_map(unmoved_keys));
+    messages.extend(state.servers.iter().flat_map(unmoved_keys));
     // The gateway stores no other credentials under a name that servers can use.
-    let moved = state.credentials().filter(|it| it.actor == GATEWAY_ACTOR && !it.is_internal());
+    let moved =
+        state.credentials.iter().filter(|it| it.actor == GATEWAY_ACTOR && !it.is_internal());
     messages.extend(moved.map(|credential| {
         format!(
             "credential `{0}` was plain text in a server's definition, so readers, earlier \

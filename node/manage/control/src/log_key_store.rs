@@ -183,8 +183,8 @@ impl LogKeyStore {
         let _alone = self.writing.lock();
         let in_file = self.in_file().map(|key| key.to_string());
         let (current, epoch, is_known) = replica.read(|state| {
-            let is_known = in_file.iter().any(|key| state.has_had_log_key(key));
-            let current = state.log_key().map(str::to_owned);
+            let is_known = in_file.iter().any(|key| state.cluster.has_had_log_key(key));
+            let current = state.cluster.log_key().map(str::to_owned);
             (current, state.config_epoch(), is_known)
         });
         let key = current.as_deref().map(VerifierKey::parse);

@@ -38,14 +38,14 @@ pub async fn run_destinations(senders: Arc<Senders>, tasks: TaskTracker) {
         };
         let new: Vec<Destination> = audit_log.cluster.read(|state| {
             running.retain(|name, (revision, _)| {
-                let stored = state.destination(name).filter(is_ours);
+                let stored = state.destinations.get(name).filter(is_ours);
                 let stays = stored.is_some_and(|one| one.revision == *revision);
                 if !stays {
                     deliveries.stop(name);
                 }
                 stays
             });
-            let ours = state.destinations().filter(is_ours);
+            let ours = state.destinations.iter().filter(is_ours);
             ours.filter(|one| !running.contains_key(&one.name)).cloned().collect()
         });
         for destination in new {

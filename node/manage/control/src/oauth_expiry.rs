@@ -14,6 +14,6 @@ struct StoredExpiry {
 
 /// When a server's connection expires, if that is known.
 pub fn connection_expiry(state: &State, server: &ServerId) -> Option<ConnectionExpiry> {
-    let settings = &state.connector(server)?.settings;
+    let settings = &state.connectors.get(server)?.settings;
     serde_json::from_str::<StoredExpiry>(settings).ok()?.expiry
 }

@@ -145,7 +145,7 @@ impl Decryptor {
 
     /// Blocks while it reads the key of a past day from disk.
     pub fn day_key(&self, grant: GrantId, day: u32) -> Result<DayKey, NotDecrypted> {
-        let stored = self.read(|state| state.day_key(&grant, day));
+        let stored = self.read(|state| state.day_keys.get(&grant, day));
         let mut stored = stored.ok_or(NotDecrypted::Erased)?;
         if stored == StoredDayKey::OnDisk {
             let sealed = self.read_from_disk(grant, day);
@@ -165,7 +165,7 @@ impl Decryptor {
 
     /// The key of a holder's known values. `None` if it was erased or cannot be opened.
     pub(crate) fn value_key(&self, holder: SetHolder) -> Option<ValueKey> {
-        let stored = self.read(|state| state.holder_key(holder))?;
+        let stored = self.read(|state| state.known.holder_key(holder))?;
         Some(ValueKey::derive(holder, stored, self.secret(stored.sealed.generation)?))
     }
 

@@ -47,7 +47,7 @@ impl ExportedKeys {
     fn new_for(&mut self, intent: &RecordView<'_>, keys: &Decryptor) -> Vec<String> {
         let grant = intent.grant.and_then(|id| grant_id(id.raw()));
         let later = grant.and_then(|grant| self.later_holders.get(&grant).copied());
-        let own = keys.read(|state| state.holder_of(&grant?));
+        let own = keys.read(|state| state.directory.holder_of(&grant?));
         let holders = own
             .into_iter()
             .chain(later)

@@ -20,24 +20,25 @@ pub enum ToolView<'h> {
 
 /// The servers on which grants and SSO rules give this policy. A server can come several times.
 pub fn granted_servers<'s>(state: &'s State, policy: &'s str) -> impl Iterator<Item = ServerId> {
-    let of_rules = state.sso_rule_targets().filter(move |(_, named)| *named == policy);
-    let of_rules = of_rules.filter_map(|(server, _)| Some(state.server_by_name(server)?.id));
-    let of_grants = state.grants_with_policy(policy).map(|grant| grant.server);
-    of_rules.chain(of_grants).filter(|id| state.server(id).is_some())
+    let of_rules = state.sso_rules.targets().filter(move |(_, named)| *named == policy);
+    let of_rules = of_rules.filter_map(|(server, _)| Some(state.servers.by_name(server)?.id));
+    let of_grants = state.grants.with_policy(policy).map(|grant| grant.server);
+    of_rules.chain(of_grants).filter(|id| state.servers.get(id).is_some())
 }
 
 pub fn servers_in(state: &State, scopes: &BTreeSet<GuardrailScope>) -> BTreeSet<ServerId> {
     let is_covered = |id: &ServerId| {
-        let team = state.team_of_server(*id).map(|team| GuardrailScope::Team(team.to_owned()));
+        let team =
+            state.teams.team_of_server(*id).map(|team| GuardrailScope::Team(team.to_owned()));
         let own = [Some(GuardrailScope::All), Some(GuardrailScope::Server(*id)), team];
         own.iter().flatten().any(|scope| scopes.contains(scope))
     };
-    state.servers().map(|server| server.id).filter(is_covered).collect()
+    state.servers.iter().map(|server| server.id).filter(is_covered).collect()
 }
 
 /// The servers whose calls this policy decides, for a grant or as a guardrail.
 pub fn governed_servers(state: &State, policy: &str) -> BTreeSet<ServerId> {
-    let scopes = state.guardrails().remove(policy);
+    let scopes = state.teams.guardrails().remove(policy);
     let mut servers = scopes.map(|scopes| servers_in(state, &scopes)).unwrap_or_default();
     servers.extend(granted_servers(state, policy));
     servers
@@ -60,7 +61,7 @@ fn definitions<'s>(
     server: ServerId,
     view: ToolView<'_>,
 ) -> ServerDefinitions<'s> {
-    if state.server(&server).is_some_and(|it| it.upstream.is_hooks()) {
+    if state.servers.get(&server).is_some_and(|it| it.upstream.is_hooks()) {
         return tollbook_hooks::TOOLS.map(|name| (name, None)).into();
     }
     let withdrawn = match view {
@@ -68,11 +69,11 @@ fn definitions<'s>(
         ToolView::Accepted => BTreeSet::new(),
     };
     let mut all = Vec::new();
-    for tool in state.tools_of(server).filter(|tool| !withdrawn.contains(&tool.name)) {
+    for tool in state.tools.of_server(server).filter(|tool| !withdrawn.contains(&tool.name)) {
         let named = |one: &'s Definition| (&*tool.name, one.text.as_deref());
         match view {
-            ToolView::Accepted => all.extend(state.accepted_of(tool).map(named)),
-            ToolView::Listed(_) => all.extend(state.listed_of(tool).map(named)),
+            ToolView::Accepted => all.extend(state.tools.accepted_of(tool).map(named)),
+            ToolView::Listed(_) => all.extend(state.tools.listed_of(tool).map(named)),
         }
     }
     all

@@ -25,7 +25,7 @@ impl SecretFiles for NamedSecretFiles {
         let headers = config.monitoring.traces_headers;
         let files = [config.tls.key, bootstrap.secret_file, bootstrap.join_token_file];
         let mut paths = Vec::from_iter(files.into_iter().flatten().map(PathBuf::from));
-        let rules = self.replica.read(|state| state.sign_in_rules().map(|it| it.text.clone()));
+        let rules = self.replica.read(|state| state.sso_rules.get().map(|it| it.text.clone()));
         let client_secret = rules.as_deref().and_then(sso_client_secret);
         let references = [
             config.archive.credentials,
@@ -49,7 +49,7 @@ impl SecretFiles for NamedSecretFiles {
 
     fn of_servers(&self) -> Vec<PathBuf> {
         let upstreams = self.replica.read(|state| {
-            let all = state.servers().map(|server| &server.upstream);
+            let all = state.servers.iter().map(|server| &server.upstream);
             let has_file =
                 |pairs: &[(String, String)]| pairs.iter().any(|it| it.1.contains("file:"));
             let all = all.filter(|it| {

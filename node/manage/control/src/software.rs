@@ -62,10 +62,10 @@ impl SoftwareWatcher {
         let owner = *owner;
         let (command, is_granted) = self.gateway.replica.read(|state| {
             let server =
-                if state.version() >= SANDBOX { state.server(&owner.server) } else { None };
+                if state.version() >= SANDBOX { state.servers.get(&owner.server) } else { None };
             let stdio = server.and_then(|server| server.upstream.stdio());
             let command = stdio.map(|stdio| stdio.command.to_vec());
-            (command, state.grant(&owner.grant).is_some())
+            (command, state.grants.get(&owner.grant).is_some())
         });
         let package = match command {
             Some(command) => {

@@ -92,7 +92,7 @@ impl Vault {
 
     /// Whether this node can unwrap all data keys.
     pub fn standing(&self) -> VaultAccess {
-        let Some(row) = self.replica.read(|state| state.vault().cloned()) else {
+        let Some(row) = self.replica.read(|state| state.credentials.vault().cloned()) else {
             return VaultAccess::Empty;
         };
         let opens =
@@ -137,7 +137,7 @@ impl Vault {
 
     /// Uses the seal plugin to unwrap the data keys that the local keys cannot unwrap.
     async fn open_outside(&self) {
-        let row = self.replica.read(|state| state.vault().cloned());
+        let row = self.replica.read(|state| state.credentials.vault().cloned());
         for row in row.iter() {
             for key in &row.keys {
                 if self.unwrapped(row, key.number).is_ok() {
@@ -161,7 +161,7 @@ impl Vault {
         let row = self.replica.read(|state| {
             let mut values = self.values.lock();
             let is_current = |id: &CredentialId, version: u64| {
-                state.credential_by_id(id).is_some_and(|one| one.version == version)
+                state.credentials.get(id).is_some_and(|one| one.version == version)
             };
             if changed.is_all() {
                 values.retain(|id, (version, _)| is_current(id, *version));
@@ -173,7 +173,7 @@ impl Vault {
                     values.remove(id);
                 }
             }
-            state.vault().cloned()
+            state.credentials.vault().cloned()
         });
         if let Some(row) = row.filter(|row| row.keys.len() == 1) {
             let opens = |token: &Token, key: &tollbook_state::command::WrappedDataKey| {
@@ -186,7 +186,7 @@ impl Vault {
 
     /// The stored vault and its newest data key, which encrypts new values.
     pub(crate) fn sealing(&self) -> Result<(VaultRow, DataKey), VaultError> {
-        let row = self.replica.read(|state| state.vault().cloned());
+        let row = self.replica.read(|state| state.credentials.vault().cloned());
         let row = row.ok_or(VaultError::Closed)?;
         let newest = row.newest().ok_or(VaultError::Closed)?;
         let key = self.unwrapped(&row, newest)?;
@@ -201,7 +201,7 @@ impl Vault {
         sealed: &[u8],
     ) -> Result<StoredCredential<SecretValue>, SecretError> {
         let closed = |source| SecretError::Sealed { reference: reference.clone(), source };
-        let row = self.replica.read(|state| state.vault().cloned());
+        let row = self.replica.read(|state| state.credentials.vault().cloned());
         let row = row.ok_or_else(|| closed(VaultError::Closed))?;
         let number = sealed_by(sealed).unwrap_or_default();
         let place = SealContext { vault: row.id, credential: id, version };
@@ -291,7 +291,7 @@ fn find<'s>(state: &'s State, grant: &GrantId, reference: &Reference) -> Option<
     match reference {
         Reference::Stored(name) => state.credential(None, name),
         Reference::Own(name) => {
-            let owner = state.acting_user(state.grant(grant)?)?;
+            let owner = state.acting_user(state.grants.get(grant)?)?;
             state.credential(Some(owner), name)
         }
         Reference::Credential(_)

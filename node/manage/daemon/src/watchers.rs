@@ -86,8 +86,9 @@ pub(crate) async fn settle(gateway: Arc<Gateway>) {
             continue;
         }
         let before = Micros(gateway.replica.now().0.saturating_sub(deadline_us));
-        let due =
-            gateway.replica.read(|state| state.open_calls().any(|call| call.admitted < before));
+        let due = gateway
+            .replica
+            .read(|state| state.calls.iter_open().any(|call| call.admitted < before));
         if due && let Err(error) = gateway.replica.commit(&Command::Settle { before }).await {
             tracing::warn!(%error, "cannot close in-flight calls that are past their timeout");
         }
@@ -128,8 +129,8 @@ fn spoken_by_all(gateway: &Gateway) -> Option<u16> {
         return None;
     }
     gateway.replica.read(|state| {
-        let speaks = |node| state.started(node).map_or(0, |started| started.speaks);
-        let members = state.members().nodes.iter();
+        let speaks = |node| state.cluster.last_start(node).map_or(0, |started| started.speaks);
+        let members = state.cluster.members().nodes.iter();
         let lowest = members.map(|member| speaks(member.node)).min()?;
         (lowest > state.version()).then_some(lowest)
     })

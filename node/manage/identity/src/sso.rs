@@ -270,7 +270,7 @@ impl AuthorizationServer {
     fn has_issuer(&self, usage: IssuerUse, test: impl Fn(&IssuerSettings) -> bool) -> bool {
         let paths: &[&str] = if usage == IssuerUse::Client { &["", "/token"] } else { &[""] };
         self.broker.store.replica.read(|state| {
-            let mut all = state.issuers().map(|issuer| &issuer.settings);
+            let mut all = state.issuers.iter().map(|issuer| &issuer.settings);
             all.any(|it| it.usage == usage && self.is_own_url(&it.audience, paths) && test(it))
         })
     }

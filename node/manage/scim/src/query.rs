@@ -186,7 +186,7 @@ impl ScimReader {
     ) -> Option<ScimObject> {
         let (mut resource, created, modified) = match kind {
             User => {
-                let user = self.replica.read(|state| state.scim_user(id).cloned())?;
+                let user = self.replica.read(|state| state.scim.user(id).cloned())?;
                 (users::attributes(&user.profile), user.created, user.modified)
             }
             Group => self.group(id, only)?,
@@ -208,11 +208,11 @@ impl ScimReader {
             let members: Vec<ScimId> = match only {
                 Some(only) => {
                     let users = only.iter().filter_map(|text| ScimId::parse(text));
-                    users.filter(|it| state.is_scim_member(id, *it)).collect()
+                    users.filter(|it| state.scim.is_member(id, *it)).collect()
                 }
-                None => state.scim_members(id).collect(),
+                None => state.scim.members_of(id).collect(),
             };
-            Some((state.scim_group(id)?.clone(), members))
+            Some((state.scim.group(id)?.clone(), members))
         })?;
         let member = |user: &ScimId| {
             let id = user.to_string();
@@ -235,18 +235,18 @@ fn candidates(state: &State, kind: ScimResourceKind, filter: Option<&ScimFilter>
     if let Some(id) = required("id") {
         Vec::from_iter(ScimId::parse(id))
     } else if let Some(external_id) = required("externalId") {
-        state.scim_ids_of(external_id)
+        state.scim.with_external_id(external_id)
     } else if let Some(name) = required("userName") {
-        Vec::from_iter(state.scim_user_for(name).map(|user| user.id))
+        Vec::from_iter(state.scim.user_for(name).map(|user| user.id))
     } else if let Some(name) = required("displayName")
         && kind == Group
     {
-        Vec::from_iter(state.scim_group_named(name).map(|group| group.id))
+        Vec::from_iter(state.scim.group_named(name).map(|group| group.id))
     } else if kind == Group {
-        state.scim_groups().map(|group| group.id).collect()
+        state.scim.groups().map(|group| group.id).collect()
     } else {
         let id = |user: &ScimUser| (!user.is_deleted).then_some(user.id);
-        state.scim_users().filter_map(id).collect()
+        state.scim.users().filter_map(id).collect()
     }
 }
 

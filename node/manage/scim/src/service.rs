@@ -128,7 +128,7 @@ impl ScimService {
         let parts = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let token = parts.and_then(|(_, it)| Token::parse_as(TokenClass::Scim, it.trim()).ok());
         let replica = &self.reader.replica;
-        let stored = replica.read(|state| state.scim_setting()?.token);
+        let stored = replica.read(|state| state.scim.setting()?.token);
         if token.zip(stored).is_some_and(|(it, hash)| it.matches(&hash)) {
             return Ok(());
         }
@@ -244,7 +244,7 @@ impl ScimService {
     ) -> ScimResult<()> {
         for _ in 0..ATTEMPTS_MAX {
             let replica = &self.reader.replica;
-            let old = replica.read(|state| state.scim_user(id).cloned());
+            let old = replica.read(|state| state.scim.user(id).cloned());
             let old = old.ok_or_else(ScimError::not_found)?;
             let profile = change(&old.profile)?;
             let involves_suspension = !(profile.is_active && old.profile.is_active);
@@ -270,7 +270,7 @@ impl ScimService {
             return Ok(());
         }
         let replica = &self.reader.replica;
-        let unknown = replica.read(|state| added.iter().find(|it| state.scim_user(**it).is_none()));
+        let unknown = replica.read(|state| added.iter().find(|it| state.scim.user(**it).is_none()));
         let unknown = unknown.map(ScimId::to_string).unwrap_or_default();
         Err(groups::unknown_member(&unknown))
     }

@@ -146,7 +146,7 @@ fn fetch_state(client: &AdminClient, root: &Path) -> Result<FetchedState, Create
             before = client.get(&["backup"])?;
         }
         let after: BackupParts = client.get(&["backup"])?;
-        let pruned = file.state.pruned().map(|pruned| pruned.before);
+        let pruned = file.state.log.pruned().map(|pruned| pruned.before);
         if before.segments.first() == after.segments.first() || (allowed == Some(pruned)) {
             let checkpoint = before.checkpoint;
             let parts = BackupParts { checkpoint, ..after };
@@ -213,7 +213,7 @@ fn fetch(
     let first = parts.segments.first().copied().unwrap_or(0);
     write_tiles(root, &parts, Some(&file.state), end)?;
     let mut backup = check(root, file, None, earlier)?;
-    if backup.state.payload_file().is_some() || backup.report.payload_references > 0 {
+    if backup.state.log.payload_file().is_some() || backup.report.payload_references > 0 {
         backup.report.payloads = Some(payloads::update(client, root, end, &mut tell)?);
     }
     let path = root.join(STATE);
@@ -307,7 +307,7 @@ fn write_tiles(
     end: u64,
 ) -> Result<(), BackupError> {
     let first = parts.segments.first().copied().unwrap_or(0);
-    let of_state = state.and_then(State::pruned);
+    let of_state = state.and_then(|state| state.log.pruned());
     let of_state = of_state.filter(|pruned| pruned.before == first);
     let edge = parts.edge.as_ref();
     // An older node does not send the tree's edge with the segment list.

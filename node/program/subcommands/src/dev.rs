@@ -71,7 +71,7 @@ async fn serve(
 ) -> Result<(), DevGatewayError> {
     // A policy that two users have approved is not reset.
     let cluster = &trial.running.node.cluster;
-    if cluster.read(|state| state.two_person() == TwoPersonMode::Never) {
+    if cluster.read(|state| state.changes.two_person_mode() == TwoPersonMode::Never) {
         trial.apply(NAME, POLICY).await?;
     }
     if let Err(reason) = survey(&trial.running.node.gateway, trial.server).await {
@@ -113,7 +113,7 @@ async fn grant(trial: &DevGateway, last: &LastStart) -> Result<DevGrant, DevGate
         return Ok(grant);
     }
     let cluster = &trial.running.node.cluster;
-    if let Some(old) = cluster.read(|state| Some(state.grant_by_label("dev")?.id))
+    if let Some(old) = cluster.read(|state| Some(state.grants.by_label("dev")?.id))
         && !trial.is_locked()
     {
         trial.revoke(old).await?;

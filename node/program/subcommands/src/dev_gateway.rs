@@ -115,7 +115,8 @@ impl DevGateway {
 
     /// Whether every change needs two-person approval.
     pub(crate) fn is_locked(&self) -> bool {
-        self.running.node.cluster.read(State::two_person) == TwoPersonMode::Everything
+        self.running.node.cluster.read(|state| state.changes.two_person_mode())
+            == TwoPersonMode::Everything
     }
 
     /// Adds a server, or moves it to `url`: the sample server may have another port than before.
@@ -132,7 +133,8 @@ impl DevGateway {
     ) -> Result<ServerId, DevGatewayError> {
         let known = self.running.node.cluster.read(|state| {
             state
-                .server_by_name(name)
+                .servers
+                .by_name(name)
                 .map(|server| (server.id, server.revision, Some(server.upstream.clone())))
         });
         let (server, expected, mut old) =
@@ -208,7 +210,7 @@ impl DevGateway {
     /// grant is revoked or deleted, or now has another token.
     pub async fn renew(&self, token: Token) -> Result<Option<DevGrant>, DevGatewayError> {
         let id = GrantId(token.id());
-        let grant = self.running.node.cluster.read(|state| state.grant(&id).cloned());
+        let grant = self.running.node.cluster.read(|state| state.grants.get(&id).cloned());
         let grant = grant.filter(|grant| grant.revoked_at.is_none() && grant.token == token.hash());
         let Some(grant) = grant else {
             return Ok(None);

@@ -50,7 +50,7 @@ impl SampleWorkload {
                 let label = format!("{team}-{number}");
                 let cluster = &trial.running.node.cluster;
                 // A reused directory has the grant of the last start, but not its token.
-                if let Some(old) = cluster.read(|state| Some(state.grant_by_label(&label)?.id)) {
+                if let Some(old) = cluster.read(|state| Some(state.grants.by_label(&label)?.id)) {
                     trial.revoke(old).await?;
                 }
                 let terms = Some((&*owner, 30 * number));

@@ -238,7 +238,7 @@ impl ScenarioGateway {
         self.change(ToolCommand::Accept {
             actor: ACTOR.into(),
             server,
-            hash: self.state.inventory_hash(server),
+            hash: self.state.tools.inventory_hash(server),
             tools: tool.into_iter().map(str::to_owned).collect(),
         })
     }
@@ -252,10 +252,10 @@ impl ScenarioGateway {
             expires: Micros(u64::MAX),
         };
         self.change(ToolCommand::RolePut { actor: ACTOR.into(), staff, replaces: None });
-        let Some(request) = self.state.request(request).cloned() else {
+        let Some(request) = self.state.requests.get(request).cloned() else {
             return Effect::Void;
         };
-        let owner = self.state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
+        let owner = self.state.grants.get(&request.grant).and_then(|grant| grant.owner.as_deref());
         let confirms = request.options.owner.is_some() && self.state.is_owned_by(owner, user);
         let key = if decision == ScenarioDecision::ApproveAndRemember {
             self.key_of(&request.grant)
@@ -308,7 +308,7 @@ impl ScenarioGateway {
         given: Option<Value<'_>>,
         result: &str,
     ) -> Option<ScenarioCallResult> {
-        let grant = self.state.grant(&GrantId(id_of(grant)))?.clone();
+        let grant = self.state.grants.get(&GrantId(id_of(grant)))?.clone();
         let name = grant.policy.as_ref()?;
         let policy = self.stack(grant.server, name)?;
         let (state, accepted) = self.state.pin(grant.server, tool);
@@ -346,8 +346,8 @@ impl ScenarioGateway {
             grant: grant.id,
             server: grant.server,
             grant_revision: grant.revision,
-            server_revision: self.state.server(&grant.server)?.revision,
-            policy: Some(self.state.policy(name)?.digest),
+            server_revision: self.state.servers.get(&grant.server)?.revision,
+            policy: Some(self.state.policies.get(name)?.digest),
             client: ACTOR.into(),
             session: None,
             elements: vec![element],

@@ -62,7 +62,7 @@ impl Unpacking<'_> {
         let lacks_key = |grant: String, day: u64| {
             let id = grant.as_bytes().try_into().map(GrantId).ok().zip(u32::try_from(day).ok());
             let is_held =
-                |state: &State| id.is_some_and(|(id, day)| state.day_key(&id, day).is_some());
+                |state: &State| id.is_some_and(|(id, day)| state.day_keys.get(&id, day).is_some());
             !with_keys.is_none_or(is_held) && !self.required.erased.contains_key(&(grant, day))
         };
         let mut files = PayloadFiles::open(self.into);

@@ -97,7 +97,7 @@ impl Unpacking<'_> {
     /// Checks that the loaded state's private rows exist. They were stored before the state.
     pub(super) fn compare_private_rows(&mut self, at: ArchivedState, state: &State) {
         if at.recorded_at < self.settled
-            && state.servers_without_definition().next().is_some()
+            && state.servers.without_definition().next().is_some()
             && self.keys.contents(PRIVATE).all(|(id, _)| id.size != at.size)
         {
             self.problems.push(ObjectFault::Missing.of(&self.keys.private_pattern(at.size)));

@@ -91,7 +91,7 @@ impl DayKeyWriter {
 
     fn fingerprint(&self, state: &State, names: &BTreeSet<String>) -> u64 {
         let mut hasher = self.hasher.build_hasher();
-        state.sealed_days().for_each(|(grant, day)| (grant.0, day).hash(&mut hasher));
+        state.day_keys.sealed_days().for_each(|(grant, day)| (grant.0, day).hash(&mut hasher));
         names.hash(&mut hasher);
         hasher.finish()
     }
@@ -103,7 +103,7 @@ impl DayKeyWriter {
         let index = State::load(index.into_iter()).map_err(io::Error::other)?;
         // The key of a grant's day never changes, so the grants determine an object's content.
         let mut hashes: BTreeMap<u32, Sha256> = BTreeMap::new();
-        for (grant, day) in index.sealed_days() {
+        for (grant, day) in index.day_keys.sealed_days() {
             hashes.entry(day).or_default().update(grant.0);
         }
         let stored: BTreeSet<&str> = keys.named(DAY).map(|(_, it)| it.name()).collect();
@@ -118,7 +118,7 @@ impl DayKeyWriter {
             }
             names.insert(name);
         }
-        for (grant, day) in index.sealed_days() {
+        for (grant, day) in index.day_keys.sealed_days() {
             if let Some(grants) = wanted.get_mut(&day) {
                 grants.push(grant);
             }

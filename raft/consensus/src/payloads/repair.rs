@@ -120,9 +120,9 @@ impl PayloadRepair {
         let (size, pruned, snapshots, has_payloads) = read_shared_state(&self.state, |state| {
             (
                 state.head().map_or(0, Head::size),
-                state.local_boundary().map_or(0, |boundary| boundary.before),
+                state.log.local_boundary().map_or(0, |boundary| boundary.before),
                 self.payloads.shared.snapshots.load(Ordering::Relaxed),
-                state.payload_file().is_some(),
+                state.log.payload_file().is_some(),
             )
         });
         // The state counts a record just before its payload and its frame are written.

@@ -92,7 +92,7 @@ fn decision(state: &State, rng: &mut Rng) -> ToolCommand {
         return ToolCommand::RolePut { actor: "sim".into(), staff, replaces: None };
     }
     // A change of the server voids requests, which stay stored until they expire.
-    match state.requests().find(|request| request.status != ApprovalStatus::Void) {
+    match state.requests.iter().find(|request| request.status != ApprovalStatus::Void) {
         Some(request) => ToolCommand::Decide {
             user,
             request: request.id.clone(),

@@ -25,7 +25,7 @@ impl Gateway {
                 continue;
             }
             // The run's last grant has no user, and only calls server 0, so no lock matches it.
-            let user = self.cluster.read(|state| state.grant_history(&grant.id)?.user);
+            let user = self.cluster.read(|state| state.directory.grant_history(&grant.id)?.user);
             let mut target = match rng.below(3) {
                 0 => LockTarget {
                     server: Some(workload::server_id(SERVERS - 1)),

@@ -25,7 +25,7 @@ impl Gateway {
             if self.cluster.read(State::version) < RELEASE_1_1 {
                 continue;
             }
-            if self.cluster.read(|state| state.holder_key(SetHolder::Marks)).is_none() {
+            if self.cluster.read(|state| state.known.holder_key(SetHolder::Marks)).is_none() {
                 drop(self.commit(&KnownCommand::KeyPut(SetHolder::Marks, KEY).into()).await);
             }
             let (call, Some(payment)) = (self.numbers.call(), rng.pick(&PAYMENTS)) else {

@@ -13,54 +13,62 @@ pub(crate) fn check_indexes(state: &State) -> Result<(), String> {
 }
 
 fn check_grants(state: &State) -> Result<(), String> {
-    let unrevoked = || state.grants().filter(|grant| grant.revoked_at.is_none());
-    let servers = state.servers().map(|server| server.id);
-    for server in BTreeSet::from_iter(servers.chain(state.grants().map(|grant| grant.server))) {
-        let scan = state.grants().filter(|grant| grant.server == server);
-        compare("grants_on", state.grants_on(server), scan)?;
+    let unrevoked = || state.grants.iter().filter(|grant| grant.revoked_at.is_none());
+    let servers = state.servers.iter().map(|server| server.id);
+    for server in BTreeSet::from_iter(servers.chain(state.grants.iter().map(|grant| grant.server)))
+    {
+        let scan = state.grants.iter().filter(|grant| grant.server == server);
+        compare("grants_on", state.grants.on_server(server), scan)?;
     }
-    for policy in state.policies() {
+    for policy in state.policies.iter() {
         let scan = unrevoked().filter(|grant| grant.policy.as_ref() == Some(&policy.name));
-        compare("grants_with_policy", state.grants_with_policy(&policy.name), scan)?;
+        compare("grants_with_policy", state.grants.with_policy(&policy.name), scan)?;
     }
-    for label in BTreeSet::from_iter(state.grants().map(|grant| &grant.label)) {
-        let revoked = state.grants().filter(|grant| grant.revoked_at.is_some());
+    for label in BTreeSet::from_iter(state.grants.iter().map(|grant| &grant.label)) {
+        let revoked = state.grants.iter().filter(|grant| grant.revoked_at.is_some());
         let scan = revoked.chain(unrevoked()).filter(|grant| grant.label == *label);
-        compare("grants_labelled", state.grants_labelled(label), scan)?;
+        compare("grants_labelled", state.grants.labelled(label), scan)?;
     }
-    for grant in state.grants() {
-        let scan = state.requests().filter(|request| request.grant == grant.id);
-        compare("requests_of", state.requests_of(grant.id), scan)?;
+    for grant in state.grants.iter() {
+        let scan = state.requests.iter().filter(|request| request.grant == grant.id);
+        compare("requests_of", state.requests.of_grant(grant.id), scan)?;
     }
     Ok(())
 }
 
 fn check_users(state: &State) -> Result<(), String> {
-    let mut names = BTreeSet::from_iter(state.staff().map(|role| role.user.as_str()));
-    names.extend(state.grants().filter_map(|grant| grant.owner.as_deref()));
-    names.extend(state.credentials().filter_map(|credential| credential.owner.as_deref()));
+    let mut names = BTreeSet::from_iter(state.roles.iter().map(|role| role.user.as_str()));
+    names.extend(state.grants.iter().filter_map(|grant| grant.owner.as_deref()));
+    names.extend(state.credentials.iter().filter_map(|credential| credential.owner.as_deref()));
     for name in names.into_iter().flat_map(|name| [name.to_owned(), name.to_uppercase()]) {
-        let scan = state.grants().filter(|grant| state.is_owned_by(grant.owner.as_deref(), &name));
+        let scan =
+            state.grants.iter().filter(|grant| state.is_owned_by(grant.owner.as_deref(), &name));
         compare("grants_of_owner", state.grants_of_owner(&name), scan)?;
-        let scan = state.credentials().filter(|it| state.is_owned_by(it.owner.as_deref(), &name));
+        let scan =
+            state.credentials.iter().filter(|it| state.is_owned_by(it.owner.as_deref(), &name));
         compare("credentials_of", state.credentials_of(&name), scan)?;
         // Earlier versions find a role by a scan, which compares names in another way.
         if state.version() >= tollbook_state::USER_KEYS {
-            let scan = state.staff().find(|role| state.is_same_user(&role.user, &name));
+            let scan = state.roles.iter().find(|role| state.is_same_user(&role.user, &name));
             compare("role_assignment_of", state.role_assignment_of(&name), scan)?;
         }
     }
-    for user in state.users() {
-        let scan = state.grant_histories().filter(|history| history.user == Some(user.id));
-        compare("grants_of_user", state.grants_of_user(user.id), scan.map(|it| it.grant))?;
+    for user in state.directory.iter() {
+        let scan =
+            state.directory.grant_histories().filter(|history| history.user == Some(user.id));
+        compare(
+            "grants_of_user",
+            state.directory.grants_of_user(user.id),
+            scan.map(|it| it.grant),
+        )?;
     }
-    for role in state.staff() {
-        let scan = state.staff().filter(|other| other.token == role.token);
-        compare("roles_with_token", state.roles_with_token(role.token), scan)?;
+    for role in state.roles.iter() {
+        let scan = state.roles.iter().filter(|other| other.token == role.token);
+        compare("roles_with_token", state.roles.with_token(role.token), scan)?;
     }
-    for credential in state.credentials() {
-        let scan = state.credentials().filter(|other| other.name == credential.name);
-        compare("credentials_named", state.credentials_named(&credential.name), scan)?;
+    for credential in state.credentials.iter() {
+        let scan = state.credentials.iter().filter(|other| other.name == credential.name);
+        compare("credentials_named", state.credentials.named(&credential.name), scan)?;
     }
     Ok(())
 }

@@ -60,7 +60,7 @@ impl State {
         isolation: Option<ReachOrigin>,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        let mut grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
+        let mut grant = self.grants.get(&id).ok_or(CommandResult::NotFound)?.clone();
         let revision = grant.revision;
         if grant.isolation() == isolation {
             return Ok(CommandResult::Put { revision, changed: false });
@@ -76,7 +76,7 @@ impl State {
     }
 
     pub(crate) fn inherit_isolation(&mut self, entry: &mut Entry) {
-        let alone = self.grants_needing_user(self.grants());
+        let alone = self.grants_needing_user(self.grants.iter());
         for id in Vec::from_iter(alone.into_iter().map(|(grant, _)| grant.id)) {
             drop(self.isolate(entry, GATEWAY_ACTOR, id, Some(ReachOrigin::Inherited)));
         }

@@ -6,21 +6,28 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::RESTORE_ACTOR;
+use crate::access::table::AccessTables;
 use crate::apply_helpers::CommandStepResult;
 use crate::audit::entry::Entry;
-use crate::command::{
-    AccessRecord, AccessRemoval, GrantId, Micros, RELEASE_2_0, RemovedAccess, ServerId,
-};
-use crate::rows::ReachRow;
+use crate::command::{AccessRemoval, GrantId, Micros, RELEASE_2_0, RemovedAccess, ServerId};
 use crate::{Bound, CommandResult, Grant, Rejection, State, UserKey};
 
-impl State {
+impl AccessTables {
     /// The removal of this access, unless it has been given again since.
     #[must_use]
     pub fn removal_of(&self, access: &RemovedAccess) -> Option<&AccessRemoval> {
-        self.access.removals.get(access)
+        self.removals.get(access)
     }
 
+    pub(super) fn keep_removal(&mut self, entry: &mut Entry, access: &RemovedAccess) {
+        if let Some(removal) = self.removal_of(access).filter(|it| !it.is_in_files) {
+            let kept = AccessRemoval { is_in_files: true, ..removal.clone() };
+            self.insert_removal(entry, kept);
+        }
+    }
+}
+
+impl State {
     /// Whether `user remove` has ended this name's access, and `user allow` has not followed.
     #[must_use]
     pub fn is_offboarded(&self, user: &str) -> bool {
@@ -43,7 +50,7 @@ impl State {
         expected: Option<u64>,
     ) -> CommandResult {
         // The mark of a managed grant ends with the grant.
-        let removal = self.grant(&id).and_then(|grant| self.removal_of_grant(grant, entry.t));
+        let removal = self.grants.get(&id).and_then(|grant| self.removal_of_grant(grant, entry.t));
         let result = self.grant_revoke(entry, actor, id, expected);
         if let (Some(removal), CommandResult::Put { changed: true, .. }) = (removal, &result) {
             self.remember_removal(entry, removal);
@@ -94,14 +101,9 @@ impl State {
         if self.is_full(Bound::Removals)
             && let Some(oldest) = self.access.evictable.first()
         {
-            self.forget_removal(entry, oldest.access.clone());
+            self.access.forget_removal(entry, &oldest.access.clone());
         }
-        entry.touch(self.access.insert(AccessRecord::Removal(removal)));
-    }
-
-    /// The access is given again.
-    pub(crate) fn forget_removal(&mut self, entry: &mut Entry, access: RemovedAccess) {
-        self.access.remove(entry, ReachRow::Removal(access));
+        self.access.insert_removal(entry, removal);
     }
 
     /// A grant has got this server, at its creation or later.
@@ -112,14 +114,7 @@ impl State {
         server: ServerId,
     ) {
         if let Some(access) = self.server_access(grant, server) {
-            self.forget_removal(entry, access);
-        }
-    }
-
-    pub(super) fn keep_removal(&mut self, entry: &mut Entry, access: &RemovedAccess) {
-        if let Some(removal) = self.removal_of(access).filter(|it| !it.is_in_files) {
-            let kept = AccessRemoval { is_in_files: true, ..removal.clone() };
-            entry.touch(self.access.insert(AccessRecord::Removal(kept)));
+            self.access.forget_removal(entry, &access);
         }
     }
 
@@ -132,12 +127,12 @@ impl State {
                 holder.revoked_at.is_none()
                     && self.parts_of(holder).all(|(_, part)| part.server != grant.server)
             } else {
-                self.grant_by_label(&grant.label).is_none()
+                self.grants.by_label(&grant.label).is_none()
             };
             let is_offboarded = grant.owner.as_deref().is_some_and(|it| self.is_offboarded(it));
             (is_missing && !is_offboarded).then_some(removal)
         };
-        let mut removals = Vec::from_iter(self.grants().filter_map(of_grant));
+        let mut removals = Vec::from_iter(self.grants.iter().filter_map(of_grant));
         removals.sort_by_key(|removal| removal.time);
         for removal in removals {
             self.store_removal(entry, removal);
@@ -156,7 +151,7 @@ impl State {
     }
 
     fn server_access(&self, grant: &Grant, server: ServerId) -> Option<RemovedAccess> {
-        let server = self.server(&server)?.name.clone();
+        let server = self.servers.get(&server)?.name.clone();
         Some(RemovedAccess::Server { grant: grant.label.clone(), server })
     }
 

@@ -1,23 +1,65 @@
 //! The stored rows about access, and their index.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use crate::audit::entry::Entry;
+use crate::codec::encode;
 use crate::command::{
     AccessRecord, AccessRemoval, ListScope, Micros, RemovedAccess, ServerId, TeamReach, TokenHash,
 };
-use crate::rows::{ReachRow, Row};
-use crate::table::{InlineTable, KeyTable, StateTable};
+use crate::rows::encoding::{decode_tagged, postcard_key};
+use crate::rows::{InlineRows, Rows, row, table};
+use crate::table::KeyTable;
+use crate::topics::Topic;
 
+/// What was taken away, and what was allowed beyond the default.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct AccessTables {
-    pub(super) removals: StateTable<RemovedAccess, AccessRemoval>,
+pub struct AccessTables {
+    pub(super) removals: Rows<row::Removal>,
     /// The removals that no file is known to name, in the order of their eviction.
     pub(crate) evictable: KeyTable<EvictionRank>,
-    pub(super) seen_tokens: KeyTable<TokenHash>,
+    pub(super) seen_tokens: InlineRows<row::SeenToken>,
     /// No value is the default.
-    pub(crate) team_reach: InlineTable<String, TeamReach>,
-    pub(crate) first_lists: InlineTable<(ServerId, ListScope), Micros>,
+    pub(crate) team_reach: InlineRows<row::TeamReach>,
+    pub(crate) first_lists: InlineRows<row::FirstList>,
+}
+
+// The removal of a membership comes with a SCIM row, which has its topic.
+table! {
+    Removal: RemovedAccess => AccessRemoval, in access.removals;
+    key: b"-\x01\x00" + postcard_key;
+    codec: tagged_value(0, |removal| removal.access.clone());
+    kind: Access;
+    archive: WriteOnce;
+    insert: |state, entry, _, removal| state.access.insert_removal(entry, removal);
+}
+
+table! {
+    SeenToken: TokenHash => (), in access.seen_tokens;
+    key: b"-\x01\x01" + postcard_key;
+    codec: tagged_pair(1);
+    kind: Access;
+    archive: WriteOnce;
+}
+
+table! {
+    TeamReach: String => TeamReach, in access.team_reach;
+    key: b"-\x01\x02" + postcard_key;
+    codec: tagged_pair(2);
+    kind: Access;
+    archive: WriteOnce;
+    topics: |_, _, changed| changed.insert(Topic::SsoAccess);
+}
+
+table! {
+    FirstList: (ServerId, ListScope) => Micros, in access.first_lists;
+    key: b"-\x01\x03" + postcard_key;
+    codec: custom(|key, end| encode(&(3_u8, key, end.0)), |row| {
+        decode_tagged(&3_u8, row).map(|(key, end)| (key, Micros(end)))
+    });
+    kind: Access;
+    archive: WriteOnce;
 }
 
 /// Single memberships go first. They are many, and matter only until the user's next token.
@@ -39,73 +81,56 @@ impl EvictionRank {
 }
 
 impl AccessTables {
-    pub(crate) fn rows(&self) -> impl Iterator<Item = ReachRow> {
-        let removals = self.removals.keys().cloned().map(ReachRow::Removal);
-        removals
-            .chain(self.seen_tokens.iter().copied().map(ReachRow::SeenToken))
-            .chain(self.team_reach.keys().cloned().map(ReachRow::TeamReach))
-            .chain(self.first_lists.keys().map(|key| ReachRow::FirstList(key.0, key.1)))
-    }
-
-    pub(crate) fn get(&self, row: &ReachRow) -> Option<AccessRecord> {
-        Some(match row {
-            ReachRow::Removal(access) => AccessRecord::Removal(self.removals.get(access)?.clone()),
-            ReachRow::SeenToken(token) => {
-                self.seen_tokens.contains(token).then_some(AccessRecord::SeenToken(*token))?
-            }
-            ReachRow::TeamReach(team) => {
-                AccessRecord::TeamReach(team.clone(), *self.team_reach.get(team)?)
-            }
-            &ReachRow::FirstList(server, scope) => {
-                AccessRecord::FirstList(server, scope, *self.first_lists.get(&(server, scope))?)
-            }
-        })
-    }
-
-    /// Adds or replaces a row.
-    pub(crate) fn insert(&mut self, record: AccessRecord) -> Row {
-        Row::from(match record {
-            AccessRecord::Removal(removal) => {
-                let access = removal.access.clone();
-                self.take_removal(&access);
-                self.evictable.extend(EvictionRank::of(&removal));
-                self.removals.insert(access.clone(), removal);
-                ReachRow::Removal(access)
-            }
-            AccessRecord::SeenToken(token) => {
-                self.seen_tokens.insert(token);
-                ReachRow::SeenToken(token)
-            }
-            AccessRecord::TeamReach(team, reach) => {
-                self.team_reach.insert(team.clone(), reach);
-                ReachRow::TeamReach(team)
-            }
-            AccessRecord::FirstList(server, scope, end) => {
-                self.first_lists.insert((server, scope), end);
-                ReachRow::FirstList(server, scope)
-            }
-        })
-    }
-
-    pub(crate) fn remove(&mut self, entry: &mut Entry, row: ReachRow) {
-        let existed = match &row {
-            ReachRow::Removal(access) => self.take_removal(access).is_some(),
-            ReachRow::SeenToken(token) => self.seen_tokens.remove(token),
-            ReachRow::TeamReach(team) => self.team_reach.remove(team).is_some(),
-            &ReachRow::FirstList(server, scope) => {
-                self.first_lists.remove(&(server, scope)).is_some()
-            }
-        };
-        if existed {
-            entry.touch(row.into());
+    /// All rows, as a restore sends them.
+    pub(super) fn records(&self) -> Vec<AccessRecord> {
+        let mut records =
+            Vec::from_iter(self.removals.values().cloned().map(AccessRecord::Removal));
+        records.extend(self.seen_tokens.keys().copied().map(AccessRecord::SeenToken));
+        for (team, reach) in self.team_reach.iter() {
+            records.push(AccessRecord::TeamReach(team.clone(), *reach));
         }
+        for ((server, scope), end) in self.first_lists.iter() {
+            records.push(AccessRecord::FirstList(*server, *scope, *end));
+        }
+        records
     }
 
-    fn take_removal(&mut self, access: &RemovedAccess) -> Option<AccessRemoval> {
-        let removal = self.removals.remove(access)?;
-        if let Some(rank) = EvictionRank::of(&removal) {
+    pub(super) fn insert_removal(&mut self, entry: &mut Entry, removal: AccessRemoval) {
+        self.forget_removal(entry, &removal.access);
+        self.evictable.extend(EvictionRank::of(&removal));
+        self.removals.insert(entry, removal.access.clone(), removal);
+    }
+
+    /// The access is given again.
+    pub(crate) fn forget_removal(&mut self, entry: &mut Entry, access: &RemovedAccess) {
+        let removal = self.removals.remove(entry, access);
+        if let Some(rank) = removal.as_ref().and_then(EvictionRank::of) {
             self.evictable.remove(&rank);
         }
-        Some(removal)
+    }
+
+    pub(crate) fn insert_seen_token(&mut self, entry: &mut Entry, token: TokenHash) {
+        self.seen_tokens.insert(entry, token, ());
+    }
+
+    /// Ends the first list of a scope at `end` at the latest.
+    pub(crate) fn limit_first_list(
+        &mut self,
+        entry: &mut Entry,
+        server: ServerId,
+        scope: ListScope,
+        end: Micros,
+    ) {
+        let stored = self.first_lists.get(&(server, scope));
+        let end = stored.map_or(end, |stored| end.min(*stored));
+        self.first_lists.insert(entry, (server, scope), end);
+    }
+
+    pub(crate) fn forget_first_lists(&mut self, entry: &mut Entry, server: ServerId) {
+        let all = (server, ListScope::Instructions)..=(server, ListScope::PersonalTools(u64::MAX));
+        let scopes = Vec::from_iter(self.first_lists.range(all).map(|(key, _)| key.1));
+        for scope in scopes {
+            self.first_lists.remove(entry, &(server, scope));
+        }
     }
 }

@@ -11,12 +11,12 @@ use tollbook_audit::actions::ObjectKind;
 
 use super::objects::{self, NamedObject, ObjectDigest};
 use super::trial::ChangeTrial;
+use crate::approvals::changes::ChangeTables;
 use crate::audit::entry::Entry;
 use crate::catalog::StateChange;
 use crate::catalog::kinds::{all_in_order, rules_of};
 use crate::codec::encode;
 use crate::command::{ChangeKind, Command, ConsoleCommand, ProposedChange};
-use crate::rows::Row;
 use crate::rows::console::{ChangeRequest, RequestBasis};
 use crate::{ApprovalStatus, Grant, State};
 
@@ -40,6 +40,26 @@ const DIGEST_ORDER: &[ObjectKind] = &[
     ObjectKind::Team,
     ObjectKind::TwoPerson,
 ];
+
+impl ChangeTables {
+    /// Whether a command could void a pending change, and so needs the state from before it.
+    pub(crate) fn has_pending_basis(&self) -> bool {
+        self.iter().any(|it| it.status == ApprovalStatus::Waiting && it.basis.is_some())
+    }
+
+    /// Does nothing, and returns false, if no object has changed.
+    fn void_because_of(&mut self, entry: &mut Entry, id: &str, mut changed: Vec<String>) -> bool {
+        if changed.is_empty() {
+            return false;
+        }
+        changed.truncate(CHANGED_MAX);
+        self.void_pending_where(entry, |request| request.id == id);
+        if let Some(basis) = self.rows.get_mut(entry, id).and_then(|it| it.basis.as_mut()) {
+            basis.changed = changed;
+        }
+        true
+    }
+}
 
 impl State {
     /// The basis of plans before cluster version 29: a digest of all that configuration files can
@@ -92,7 +112,7 @@ impl State {
         // Requests that add values to one set do not cross. The others come from users' activity.
         objects.retain(|object| {
             let grant =
-                (object.kind == ObjectKind::Grant).then(|| self.grant_by_label(&object.name));
+                (object.kind == ObjectKind::Grant).then(|| self.grants.by_label(&object.name));
             !matches!(object.kind, ObjectKind::Set | ObjectKind::Mark)
                 && !grant.flatten().is_some_and(Grant::is_of_sign_ins)
         });
@@ -144,12 +164,7 @@ impl State {
 
     /// Returns whether the pending request is now void.
     pub(super) fn void_if_outdated(&mut self, entry: &mut Entry, request: &ChangeRequest) -> bool {
-        self.void_because_of(entry, &request.id, self.objects_outdating(request))
-    }
-
-    /// Whether a command could void a pending change, and so needs the state from before it.
-    pub(crate) fn has_pending_basis(&self) -> bool {
-        self.change_requests().any(|it| it.status == ApprovalStatus::Waiting && it.basis.is_some())
+        self.changes.void_because_of(entry, &request.id, self.objects_outdating(request))
     }
 
     /// Voids the pending changes whose objects a command has changed, so that approvers see that
@@ -161,7 +176,7 @@ impl State {
         changed
             .extend(Vec::from_iter(lists.map(|it| NamedObject::new(ObjectKind::Guardrails, it))));
         let keys = Vec::from_iter(changed.iter().map(NamedObject::key));
-        let waiting = self.change_requests().filter(|it| it.status == ApprovalStatus::Waiting);
+        let waiting = self.changes.iter().filter(|it| it.status == ApprovalStatus::Waiting);
         let crossed = waiting.filter_map(|request| {
             let stored = &request.basis.as_ref()?.objects;
             let differs = |key: &&String| {
@@ -170,31 +185,18 @@ impl State {
             Some((request.id.clone(), keys.iter().filter(differs).cloned().collect()))
         });
         for (id, keys) in Vec::from_iter(crossed) {
-            self.void_because_of(entry, &id, keys);
+            self.changes.void_because_of(entry, &id, keys);
         }
-    }
-
-    /// Does nothing, and returns false, if no object has changed.
-    fn void_because_of(&mut self, entry: &mut Entry, id: &str, mut changed: Vec<String>) -> bool {
-        if changed.is_empty() {
-            return false;
-        }
-        changed.truncate(CHANGED_MAX);
-        self.void_changes_where(entry, |request| request.id == id);
-        if let Some(basis) = self.console.changes.get_mut(id).and_then(|it| it.basis.as_mut()) {
-            basis.changed = changed;
-        }
-        true
     }
 
     /// Gives each request that was pending before cluster version 29 a basis.
     pub(crate) fn migrate_pending_changes(&mut self, entry: &mut Entry) {
-        let waiting = self.change_requests().filter(|it| it.status == ApprovalStatus::Waiting);
+        let waiting = self.changes.iter().filter(|it| it.status == ApprovalStatus::Waiting);
         for mut request in Vec::from_iter(waiting.cloned()) {
             // A plan that is stale already keeps its former basis, which its approval checks.
             if self.is_plan_current(&request.change, request.team_name(), None) {
                 request.basis = self.basis_of(&request.change, request.team_name(), []);
-                entry.touch(Row::Console(self.console.insert_change(request)));
+                self.changes.insert(entry, request);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use sha2::{Digest, Sha256};
 
@@ -19,10 +20,11 @@ use crate::command::{
     CallId, CallReview, ContinuationDigests, CredentialId, GrantId, Micros, OwnerProof,
     RELEASE_2_0, Resealed, ValueSource,
 };
-use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, CommandResult};
-use crate::rows::tools::{ApprovalRequest, ApprovalStatus, ToolRow};
-use crate::rows::{OpenCall, Row};
+use crate::rows::encoding::raw_key;
+use crate::rows::tools::{ApprovalRequest, ApprovalStatus};
+use crate::rows::{OpenCall, Rows, row, table};
+use crate::table::KeyTable;
 use crate::{State, limits};
 
 /// The characters of a request ID, chosen so that none is easily mistaken for another.
@@ -83,79 +85,95 @@ impl ApprovalRequest {
     }
 }
 
-impl ToolTables {
-    pub(crate) fn insert_request(&mut self, request: ApprovalRequest) -> ToolRow {
-        let id = request.id.clone();
-        self.remove_request(&id);
-        self.requests_by_grant.insert((request.grant, id.clone()));
-        self.requests_by_end.insert((request.until, id.clone()));
-        self.request_bytes = self.request_bytes.saturating_add(request.bytes());
-        if !request.approvers.is_empty() && request.status != ApprovalStatus::Void {
-            self.voted_requests.insert(id.clone());
-        }
-        self.requests.insert(id.clone(), request);
-        ToolRow::Request(id)
-    }
-
-    fn remove_request(&mut self, id: &str) {
-        if let Some(request) = self.requests.remove(id) {
-            self.request_bytes = self.request_bytes.saturating_sub(request.bytes());
-            self.requests_by_grant.remove(&(request.grant, id.into()));
-            self.voted_requests.remove(&request.id);
-            self.requests_by_end.remove(&(request.until, request.id));
-        }
-    }
+/// The approval requests for calls.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RequestTable {
+    pub(super) rows: Rows<row::Request>,
+    by_grant: KeyTable<(GrantId, String)>,
+    by_end: KeyTable<(Micros, String)>,
+    /// The requests that have an approver, and are not void.
+    pub(super) voted: KeyTable<String>,
+    bytes: usize,
 }
 
-impl State {
+table! {
+    Request: String => ApprovalRequest, in requests.rows;
+    key: b"A" + raw_key;
+    codec: custom(|_, request| request.to_row(), |row| {
+        ApprovalRequest::from_row(row).map(|request| (request.id.clone(), request))
+    });
+    kind: Request;
+    archive: Elsewhere;
+    insert: |state, entry, _, request| state.requests.insert(entry, request);
+}
+
+impl RequestTable {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, request: ApprovalRequest) {
+        let id = request.id.clone();
+        self.remove(entry, &id);
+        self.by_grant.insert((request.grant, id.clone()));
+        self.by_end.insert((request.until, id.clone()));
+        self.bytes = self.bytes.saturating_add(request.bytes());
+        if !request.approvers.is_empty() && request.status != ApprovalStatus::Void {
+            self.voted.insert(id.clone());
+        }
+        self.rows.insert(entry, id, request);
+    }
+
+    pub(crate) fn remove(&mut self, entry: &mut Entry, id: &str) {
+        if let Some(request) = self.rows.remove(entry, id) {
+            self.bytes = self.bytes.saturating_sub(request.bytes());
+            self.by_grant.remove(&(request.grant, id.into()));
+            self.voted.remove(&request.id);
+            self.by_end.remove(&(request.until, request.id));
+        }
+    }
+
+    /// The size of the arguments and rules of all requests.
+    pub(crate) const fn total_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// All approval requests, ordered by ID. Expired ones are included until they are
     /// garbage-collected.
-    pub fn requests(&self) -> impl Iterator<Item = &ApprovalRequest> {
-        self.tools.requests.values()
+    pub fn iter(&self) -> impl Iterator<Item = &ApprovalRequest> {
+        self.rows.values()
     }
 
     /// The request with this id.
     #[must_use]
-    pub fn request(&self, id: &str) -> Option<&ApprovalRequest> {
-        self.tools.requests.get(id)
+    pub fn get(&self, id: &str) -> Option<&ApprovalRequest> {
+        self.rows.get(id)
     }
 
     /// The requests of one grant.
-    pub fn requests_of(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
-        let from = self.tools.requests_by_grant.range((grant, String::new())..);
-        from.take_while(move |(of, _)| *of == grant).filter_map(|(_, id)| self.request(id))
-    }
-
-    /// Every value that a data key encrypts, with the ID and version that it is bound to.
-    pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
-        let parts = self.requests().flat_map(|request| {
-            (0..).zip(&request.parts).map(|(at, part)| (CredentialId(request.call.0), at, &**part))
-        });
-        self.credentials().map(|one| (one.id, one.version, &*one.sealed)).chain(parts)
+    pub fn of_grant(&self, grant: GrantId) -> impl Iterator<Item = &ApprovalRequest> {
+        let from = self.by_grant.range((grant, String::new())..);
+        from.take_while(move |(of, _)| *of == grant).filter_map(|(_, id)| self.get(id))
     }
 
     /// The ID for the request of this call.
-    pub(crate) fn next_request_id(&self, call: CallId) -> Option<String> {
-        possible_ids(call).into_iter().find(|id| self.request(id).is_none())
+    pub(crate) fn next_id(&self, call: CallId) -> Option<String> {
+        possible_ids(call).into_iter().find(|id| self.get(id).is_none())
     }
 
     /// Stores a request. Its arguments are retained only while it is pending.
-    pub(crate) fn request_put(&mut self, entry: &mut Entry, mut request: ApprovalRequest) {
+    pub(crate) fn put(&mut self, entry: &mut Entry, mut request: ApprovalRequest) {
         if request.status != ApprovalStatus::Waiting {
             request.parts.clear();
         }
-        entry.touch(Row::Tools(self.tools.insert_request(request)));
+        self.insert(entry, request);
     }
 
     /// Assigns the approval to a call. No other call can use it while that call is open.
-    pub(crate) fn request_use(
+    pub(crate) fn assign_to_call(
         &mut self,
         entry: &mut Entry,
-        id: String,
+        id: &str,
         call: CallId,
         continuation: Option<&ContinuationDigests>,
     ) {
-        if let Some(mut request) = self.request(&id).cloned()
+        if let Some(mut request) = self.get(id).cloned()
             && let Some(terms) = &mut request.terms
         {
             terms.used_by = Some(call);
@@ -165,41 +183,65 @@ impl State {
                 request.digest = digests.exact;
                 request.digest_without_input = Some(digests.without_input);
             }
-            return self.request_put(entry, request);
+            return self.put(entry, request);
         }
-        self.request_remove(entry, id);
+        self.remove(entry, id);
     }
 
     /// The approval that this call is using.
-    pub(crate) fn request_used_by(&self, grant: GrantId, call: CallId) -> Option<&ApprovalRequest> {
-        if self.tools.requests.is_empty() {
+    pub(crate) fn used_by_call(&self, grant: GrantId, call: CallId) -> Option<&ApprovalRequest> {
+        if self.rows.is_empty() {
             return None;
         }
-        self.requests_of(grant).find(|request| request.used_by() == Some(call))
+        self.of_grant(grant).find(|request| request.used_by() == Some(call))
     }
 
     /// The call has ended. Its approval is used up, unless the call provably did not run.
-    pub(crate) fn request_settle(
-        &mut self,
-        entry: &mut Entry,
-        open: &OpenCall,
-        may_have_run: bool,
-    ) {
-        let Some(mut request) = self.request_used_by(open.grant, open.call).cloned() else {
+    pub(crate) fn settle(&mut self, entry: &mut Entry, open: &OpenCall, may_have_run: bool) {
+        let Some(mut request) = self.used_by_call(open.grant, open.call).cloned() else {
             return;
         };
         match &mut request.terms {
             Some(terms) if !may_have_run => {
                 terms.used_by = None;
-                self.request_put(entry, request);
+                self.put(entry, request);
             }
-            Some(_) | None => self.request_remove(entry, request.id),
+            Some(_) | None => self.remove(entry, &request.id),
         }
     }
 
-    pub(crate) fn request_remove(&mut self, entry: &mut Entry, id: String) {
-        self.tools.remove_request(&id);
-        entry.touch(Row::Tools(ToolRow::Request(id)));
+    pub(crate) fn reseal(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
+        let call = CallId(value.credential.0);
+        let candidates = possible_ids(call).into_iter().filter_map(|id| self.get(&id));
+        let of_call = candidates.filter(|request| request.call == call);
+        let mut request = of_call.min_by_key(|request| &request.id)?.clone();
+        *request.parts.get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
+        self.put(entry, request);
+        Some(())
+    }
+
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        let over = self.by_end.due(|(until, _)| *until <= entry.t);
+        let over: Vec<_> = over.take(limits::FORGET_ROWS).cloned().collect();
+        for (_, id) in over {
+            self.remove(entry, &id);
+        }
+    }
+
+    /// The later approval requests for calls, by expiry and then by ID.
+    pub fn after(&self, until: Micros, id: String) -> impl Iterator<Item = &ApprovalRequest> {
+        let later = self.by_end.range((Excluded((until, id)), Unbounded));
+        later.filter_map(|(_, id)| self.get(id))
+    }
+}
+
+impl State {
+    /// Every value that a data key encrypts, with the ID and version that it is bound to.
+    pub fn sealed_values(&self) -> impl Iterator<Item = (CredentialId, u64, &[u8])> {
+        let parts = self.requests.iter().flat_map(|request| {
+            (0..).zip(&request.parts).map(|(at, part)| (CredentialId(request.call.0), at, &**part))
+        });
+        self.credentials.iter().map(|one| (one.id, one.version, &*one.sealed)).chain(parts)
     }
 
     pub(crate) fn decide(
@@ -233,7 +275,7 @@ impl State {
         for text in [review.reason.as_deref(), message.as_deref()] {
             within("reason", text.map_or(0, str::len), limits::REASON_BYTES)?;
         }
-        let request = self.request(id);
+        let request = self.requests.get(id);
         let request = request.filter(|request| entry.t < request.until && !request.is_in_use());
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
         self.may_decide(user, review.owner, &request, approves)
@@ -243,7 +285,7 @@ impl State {
         }
         for values in &review.remember {
             self.check_values(values)?;
-            if self.holder_of(&request.grant) != Some(values.holder) {
+            if self.directory.holder_of(&request.grant) != Some(values.holder) {
                 return Err(CommandResult::Stale);
             }
         }
@@ -298,12 +340,17 @@ impl State {
                 request.leave_time_to_call(entry.t);
                 if request.options.remembers {
                     for values in review.remember.into_iter() {
-                        self.remember(entry, user, ValueSource::Approval(request.call), values);
+                        self.add_new_values(
+                            entry,
+                            user,
+                            ValueSource::Approval(request.call),
+                            values,
+                        );
                     }
                 }
             }
         }
-        self.request_put(entry, request);
+        self.requests.put(entry, request);
         Ok(CommandResult::Recorded { first, count: 1 })
     }
 
@@ -316,7 +363,7 @@ impl State {
         request: &ApprovalRequest,
         approves: bool,
     ) -> Result<(), ApprovalFailure> {
-        let owner = self.grant(&request.grant).and_then(|grant| grant.owner.as_ref());
+        let owner = self.grants.get(&request.grant).and_then(|grant| grant.owner.as_ref());
         let is_user = |name: &String| self.may_be_named(user, name);
         if let Some(proof) = proof {
             self.may_confirm(user, approves.then_some(proof), request)?;
@@ -358,7 +405,7 @@ impl State {
         proof: Option<OwnerProof>,
         request: &ApprovalRequest,
     ) -> Result<(), ApprovalFailure> {
-        let grant = self.grant(&request.grant).filter(|it| {
+        let grant = self.grants.get(&request.grant).filter(|it| {
             self.is_owned_by(it.owner.as_deref(), user)
                 || (request.options.owner == Some(OwnerProof::Client)
                     && user == self.client_user(&it.id))
@@ -375,15 +422,15 @@ impl State {
 
     /// Whether the grant, policy, tool and terms that the request depends on are unchanged.
     pub(crate) fn is_current(&self, request: &ApprovalRequest) -> bool {
-        self.what_outdates(request).is_none()
+        self.outdated_part(request).is_none()
     }
 
-    pub(super) fn what_outdates(&self, request: &ApprovalRequest) -> Option<OutdatedPart> {
-        let grant = self.grant(&request.grant);
+    pub(super) fn outdated_part(&self, request: &ApprovalRequest) -> Option<OutdatedPart> {
+        let grant = self.grants.get(&request.grant);
         let Some(grant) = grant.filter(|it| it.end().is_none_or(|end| self.now() < end)) else {
             return Some(OutdatedPart::Grant);
         };
-        let policy = grant.policy.as_deref().and_then(|name| self.policy(name));
+        let policy = grant.policy.as_deref().and_then(|name| self.policies.get(name));
         let (state, accepted) = self.pin_for(grant.server, &request.tool, &grant.id);
         if policy.map(|policy| policy.digest) != Some(request.policy) {
             Some(OutdatedPart::Policy)
@@ -398,7 +445,8 @@ impl State {
     /// any.
     pub(crate) fn erase_requests(&mut self, entry: &mut Entry, grant: GrantId, day: u32) -> bool {
         let of_day: Vec<_> = self
-            .requests_of(grant)
+            .requests
+            .of_grant(grant)
             .filter(|request| request.has_arguments_of(day))
             .cloned()
             .collect();
@@ -417,25 +465,7 @@ impl State {
                 terms.message = Some(reason.into());
             }
             request.status = ApprovalStatus::Void;
-            self.request_put(entry, request);
-        }
-    }
-
-    pub(crate) fn reseal_request(&mut self, entry: &mut Entry, value: Resealed) -> Option<()> {
-        let call = CallId(value.credential.0);
-        let candidates = possible_ids(call).into_iter().filter_map(|id| self.request(&id));
-        let of_call = candidates.filter(|request| request.call == call);
-        let mut request = of_call.min_by_key(|request| &request.id)?.clone();
-        *request.parts.get_mut(usize::try_from(value.version).ok()?)? = value.sealed;
-        self.request_put(entry, request);
-        Some(())
-    }
-
-    pub(crate) fn forget_requests(&mut self, entry: &mut Entry) {
-        let over = self.tools.requests_by_end.due(|(until, _)| *until <= entry.t);
-        let over: Vec<_> = over.take(limits::FORGET_ROWS).cloned().collect();
-        for (_, id) in over {
-            self.request_remove(entry, id);
+            self.requests.put(entry, request);
         }
     }
 }

@@ -83,7 +83,7 @@ impl State {
         }
         if let Some(plan) = &set.plan {
             if self.version() >= ANNOTATIONS {
-                self.note_managed(entry, objects, &plan.source);
+                self.note_managed(entry, &objects, &plan.source);
             }
             let changes = describe::single("changes", set.commands.len().to_string());
             let fields = (Vec::new(), changes);

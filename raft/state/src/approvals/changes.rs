@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use sha2::{Digest as _, Sha256};
 
@@ -11,64 +12,190 @@ use super::change_sets::names_user;
 use crate::apply_helpers::{ApproverRuling, CommandStepResult, DONE, within};
 use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
+use crate::audit::describe::{DescribedFields, single};
 use crate::audit::entry::Entry;
 use crate::codec::encode;
 use crate::command::Command;
 use crate::command::{
-    ChangeKind, Micros, Permission, PolicyPut, ProposedChange, RELEASE_1_2, RELEASE_2_0,
-    RoleAssignment, TwoPersonMode,
+    ChangeKind, Micros, Permission, ProposedChange, RELEASE_1_2, RELEASE_2_0, RoleAssignment,
+    TwoPersonMode,
 };
-use crate::dispatch::console::ConsoleTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult};
 use crate::policies::active;
-use crate::rows::Row;
-use crate::rows::console::TeamOrigin;
-use crate::rows::console::{BreakGlassUse, ChangeRequest, ConsoleRow};
+use crate::rows::console::{BreakGlassUse, ChangeRequest};
+use crate::rows::console::{ChangeControl, TeamOrigin};
+use crate::rows::encoding::raw_key;
 use crate::rows::tools::ApprovalStatus;
+use crate::rows::{OptionalRow, Rows, row, table};
+use crate::table::KeyTable;
 use crate::users::names::may_be_same_user;
 use crate::{State, limits};
 
-impl ConsoleTables {
-    pub(crate) fn insert_change(&mut self, request: ChangeRequest) -> ConsoleRow {
-        let row = ConsoleRow::Change(request.id.clone());
-        if let Some(old) = self.changes.get(&request.id) {
-            self.changes_by_end.remove(&(old.until, old.id.clone()));
-        }
-        self.changes_by_end.insert((request.until, request.id.clone()));
-        self.changes.insert(request.id.clone(), request);
-        row
-    }
-
-    fn remove_change(&mut self, entry: &mut Entry, id: String) {
-        if let Some(old) = self.changes.remove(&id) {
-            self.changes_by_end.remove(&(old.until, old.id));
-        }
-        entry.touch(Row::Console(ConsoleRow::Change(id)));
-    }
+/// The two-person setting, and the changes that wait for approval under it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ChangeTables {
+    control: OptionalRow<row::TwoPerson>,
+    pub(super) rows: Rows<row::Change>,
+    by_end: KeyTable<(Micros, String)>,
 }
 
-impl State {
+table! {
+    TwoPerson: () => ChangeControl, in changes.control;
+    key: b"E" + raw_key;
+    codec: value(|_| ());
+    kind: ChangeControl;
+    archive: WriteOnce;
+}
+
+table! {
+    Change: String => ChangeRequest, in changes.rows;
+    key: b"D" + raw_key;
+    codec: custom(|_, request| request.to_row(), |row| {
+        ChangeRequest::from_row(row).map(|request| (request.id.clone(), request))
+    });
+    kind: Request;
+    archive: Elsewhere;
+    insert: |state, entry, _, request| state.changes.insert(entry, request);
+}
+
+impl ChangeTables {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, request: ChangeRequest) {
+        self.remove(entry, &request.id);
+        self.by_end.insert((request.until, request.id.clone()));
+        self.rows.insert(entry, request.id.clone(), request);
+    }
+
+    fn remove(&mut self, entry: &mut Entry, id: &str) {
+        if let Some(old) = self.rows.remove(entry, id) {
+            self.by_end.remove(&(old.until, old.id));
+        }
+    }
+
+    /// A request by its ID. It may be decided.
+    #[must_use]
+    pub fn get(&self, id: &str) -> Option<&ChangeRequest> {
+        self.rows.get(id)
+    }
+
+    /// The start of a team's view: the setting, and no request.
+    pub(crate) fn without_requests(&self) -> Self {
+        Self { control: self.control.clone(), ..Self::default() }
+    }
+
     /// Which changes need two-person approval.
     #[must_use]
-    pub fn two_person(&self) -> TwoPersonMode {
-        self.console.control.as_ref().map_or(TwoPersonMode::Never, |control| control.setting)
+    pub fn two_person_mode(&self) -> TwoPersonMode {
+        self.control.as_ref().map_or(TwoPersonMode::Never, |control| control.setting)
     }
 
     /// The most recent use of break-glass.
     #[must_use]
     pub fn last_break_glass(&self) -> Option<&BreakGlassUse> {
-        self.console.control.as_ref()?.broken.as_ref()
+        self.control.as_ref()?.broken.as_ref()
     }
 
     /// All stored requests for two-person approval, including decided ones.
-    pub fn change_requests(&self) -> impl Iterator<Item = &ChangeRequest> {
-        self.console.changes.values()
+    pub fn iter(&self) -> impl Iterator<Item = &ChangeRequest> {
+        self.rows.values()
     }
 
+    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up. A user's
+    /// request for a server replaces their earlier one.
+    fn void_earlier_plans(
+        &mut self,
+        entry: &mut Entry,
+        change: &ProposedChange,
+        team: Option<&str>,
+    ) {
+        let is_plan =
+            |one: &ProposedChange| matches!(one, ProposedChange::Set(set) if set.plan.is_some());
+        self.void_pending_where(entry, |one| {
+            one.change.actor() == change.actor()
+                && match (&one.change, change) {
+                    (ProposedChange::Access(old), ProposedChange::Access(new)) => {
+                        old.server == new.server
+                    }
+                    (old, new) => is_plan(old) && is_plan(new) && one.team_name() == team,
+                }
+        });
+    }
+
+    pub(crate) fn void_of_team(&mut self, entry: &mut Entry, team: &str) {
+        self.void_pending_where(entry, |one| one.team_name() == Some(team));
+    }
+
+    /// Voids the pending changes of this policy or, for `None`, of the two-person setting.
+    pub(crate) fn void_of_policy(&mut self, entry: &mut Entry, policy: Option<&str>) {
+        self.void_pending_where(entry, |one| match &one.change {
+            ProposedChange::Policy(put) => policy == Some(&put.name),
+            ProposedChange::Setting(..) => policy.is_none(),
+            ProposedChange::Set(_) | ProposedChange::Action(..) | ProposedChange::Access(_) => {
+                false
+            }
+        });
+    }
+
+    /// Voids the pending changes, and the unused approvals of actions, whose author or approver has
+    /// this name.
+    pub(crate) fn void_involving(&mut self, entry: &mut Entry, name: &str) {
+        let is_involved = |one: &ChangeRequest| {
+            let mut involved = one.approvers().chain([one.change.actor()]);
+            involved.any(|user| may_be_same_user(user, name))
+        };
+        self.void_pending_where(entry, is_involved);
+        self.void_where(entry, |request| {
+            let is_action = matches!(request.change, ProposedChange::Action(..));
+            is_action && request.status == ApprovalStatus::Approved && is_involved(request)
+        });
+    }
+
+    pub(super) fn void_pending_where(
+        &mut self,
+        entry: &mut Entry,
+        ends: impl Fn(&ChangeRequest) -> bool,
+    ) {
+        self.void_where(entry, |request| {
+            request.status == ApprovalStatus::Waiting && ends(request)
+        });
+    }
+
+    fn void_where(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
+        self.rows.change_where(entry, ends, |request| {
+            request.status = ApprovalStatus::Void;
+            request.drop_decided_commands();
+        });
+    }
+
+    /// The queue of each pending request. Decided ones make room.
+    pub(crate) fn queues_of_pending(&self) -> impl Iterator<Item = ChangeQueue<'_>> {
+        let pending = self.iter().filter(|one| one.status == ApprovalStatus::Waiting);
+        pending.map(|request| ChangeQueue::of(&request.change, request.team_name()))
+    }
+
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        while self.by_end.first().is_some_and(|(until, _)| *until <= entry.t)
+            && let Some((_, id)) = self.by_end.pop_first()
+        {
+            self.remove(entry, &id);
+        }
+    }
+
+    pub(crate) fn two_person_fields(&self) -> DescribedFields {
+        single("mode", self.two_person_mode().name())
+    }
+
+    /// The later approval requests for changes, by expiry and then by ID.
+    pub fn after(&self, until: Micros, id: String) -> impl Iterator<Item = &ChangeRequest> {
+        let later = self.by_end.range((Excluded((until, id)), Unbounded));
+        later.filter_map(|(_, id)| self.rows.get(id))
+    }
+}
+
+impl State {
     /// The users who may approve changes. An approver who is limited to some servers may not.
     pub fn approvers(&self) -> impl Iterator<Item = &RoleAssignment> {
-        self.staff().filter(|staff| {
-            self.roles_in(staff, None).any(|role| role.may(Permission::Approve))
+        self.roles.iter().filter(|staff| {
+            self.teams.roles_in(staff, None).any(|role| role.may(Permission::Approve))
                 && self.now() < staff.expires
                 && self.role_servers(&staff.user).is_empty()
                 && !self.is_shut_out(&staff.user, self.now())
@@ -85,25 +212,21 @@ impl State {
     pub fn needs_two_person_approval(&self, policy: &str, kind: ChangeKind) -> bool {
         use ChangeKind::{Proposal, Restricting, Tightening};
         use TwoPersonMode::{Everything, Loosens, Never};
-        match (kind, self.two_person()) {
+        match (kind, self.changes.two_person_mode()) {
             (Proposal, _) => true,
             (_, Never) => false,
             // The comparison of two revisions assumes that they are a grant's own policy.
-            _ if self.is_guardrail(policy) => true,
+            _ if self.teams.is_guardrail(policy) => true,
             (Tightening(than), Loosens) | (Restricting(than), Loosens | Everything) => {
-                self.policy(policy).is_none_or(|policy| policy.digest != than)
+                self.policies.get(policy).is_none_or(|policy| policy.digest != than)
             }
             _ => true,
         }
     }
 
-    pub(crate) fn is_active(&self, put: &PolicyPut) -> bool {
-        self.policy(&put.name).is_some_and(|policy| policy.digest == put.digest)
-    }
-
     /// Rejects removing one of the last two approvers while two-person approval is enabled.
     pub(crate) fn check_approver_removable(&self, user: &str) -> Result<(), CommandResult> {
-        let is_needed = self.two_person() != TwoPersonMode::Never
+        let is_needed = self.changes.two_person_mode() != TwoPersonMode::Never
             && self.approvers().count() <= 2
             && self.is_approver(user);
         if is_needed { Err(CommandResult::NotDecided(ApprovalFailure::TooFew)) } else { Ok(()) }
@@ -114,7 +237,7 @@ impl State {
         &self,
         change: &ProposedChange,
     ) -> Result<(), CommandResult> {
-        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.two_person())
+        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.changes.two_person_mode())
             && self.approvers().count() < 2
         {
             return Err(CommandResult::NotDecided(ApprovalFailure::TooFew));
@@ -154,13 +277,13 @@ impl State {
         }
         within("id", id.len(), limits::NAME_BYTES)?;
         let first = self.next_index(entry);
-        match self.console.changes.get(&id) {
+        match self.changes.rows.get(&id) {
             Some(same) if same.status == ApprovalStatus::Waiting && same.change == change => {
                 return Ok(self.recorded_since(entry, first));
             }
             Some(_) => return Err(CommandResult::Conflict { revision: 0 }),
             None => {
-                self.void_earlier_plans(entry, &change, team_name);
+                self.changes.void_earlier_plans(entry, &change, team_name);
                 self.make_room_for_change(entry, ChangeQueue::of(&change, team_name))?;
             }
         }
@@ -178,13 +301,13 @@ impl State {
         };
         let author = request.change.actor();
         self.change_record(entry, author, AdminAction::ChangeAsk, &request, None);
-        entry.touch(Row::Console(self.console.insert_change(request)));
+        self.changes.insert(entry, request);
         Ok(self.recorded_since(entry, first))
     }
 
     /// Uses up the approval of an action, if it has one whose approvers still have their roles.
     fn use_approval(&mut self, entry: &mut Entry, change: &ProposedChange) -> bool {
-        let approved = self.change_requests().find(|one| {
+        let approved = self.changes.iter().find(|one| {
             matches!(change, ProposedChange::Action(..))
                 && one.status == ApprovalStatus::Approved
                 && one.change == *change
@@ -200,29 +323,8 @@ impl State {
             name: &change.title(),
         };
         self.plain_record(entry, event);
-        self.console.remove_change(entry, id);
+        self.changes.remove(entry, &id);
         true
-    }
-
-    /// A pipeline that runs again replaces its pending plan, so that plans do not pile up. A user's
-    /// request for a server replaces their earlier one.
-    fn void_earlier_plans(
-        &mut self,
-        entry: &mut Entry,
-        change: &ProposedChange,
-        team: Option<&str>,
-    ) {
-        let is_plan =
-            |one: &ProposedChange| matches!(one, ProposedChange::Set(set) if set.plan.is_some());
-        self.void_changes_where(entry, |one| {
-            one.change.actor() == change.actor()
-                && match (&one.change, change) {
-                    (ProposedChange::Access(old), ProposedChange::Access(new)) => {
-                        old.server == new.server
-                    }
-                    (old, new) => is_plan(old) && is_plan(new) && one.team_name() == team,
-                }
-        });
     }
 
     /// Drops the oldest decided request of a full queue.
@@ -250,12 +352,12 @@ impl State {
         is_counted: impl Fn(&&ChangeRequest) -> bool,
         bound: Bound,
     ) -> Result<(), CommandResult> {
-        if self.change_requests().filter(&is_counted).count() >= self.limit(bound).max {
-            let all = self.change_requests().filter(&is_counted);
+        if self.changes.iter().filter(&is_counted).count() >= self.limit(bound).max {
+            let all = self.changes.iter().filter(&is_counted);
             let decided = all.filter(|one| one.status != ApprovalStatus::Waiting);
             let oldest = decided.min_by_key(|one| one.asked);
             let id = oldest.ok_or_else(|| self.full(bound))?.id.clone();
-            self.console.remove_change(entry, id);
+            self.changes.remove(entry, &id);
         }
         Ok(())
     }
@@ -293,10 +395,6 @@ impl State {
         if is_access { 1 } else { self.approvals_needed(request.change.actor()) }
     }
 
-    pub(crate) fn void_changes_of_team(&mut self, entry: &mut Entry, team: &str) {
-        self.void_changes_where(entry, |one| one.team_name() == Some(team));
-    }
-
     pub(crate) fn decide_change(
         &mut self,
         entry: &mut Entry,
@@ -305,7 +403,7 @@ impl State {
         ruling: ApproverRuling<'_>,
     ) -> CommandStepResult {
         within("reason", ruling.reason().map_or(0, str::len), limits::REASON_BYTES)?;
-        let request = self.console.changes.get(id);
+        let request = self.changes.rows.get(id);
         let mut request = request.ok_or(CommandResult::NotFound)?.clone();
         self.may_decide_change(user, &request, ruling).map_err(CommandResult::NotDecided)?;
         let first = self.next_index(entry);
@@ -317,7 +415,7 @@ impl State {
         };
         self.change_record(entry, user, action, &request, Some(ruling));
         request.drop_decided_commands();
-        entry.touch(Row::Console(self.console.insert_change(request)));
+        self.changes.insert(entry, request);
         Ok(self.recorded_since(entry, first))
     }
 
@@ -394,7 +492,7 @@ impl State {
         if matches!(request.change, ProposedChange::Set(_) | ProposedChange::Access(_))
             && made.as_ref().is_err_and(is_outdated)
         {
-            self.void_changes_where(entry, |one| one.id == request.id);
+            self.changes.void_pending_where(entry, |one| one.id == request.id);
             return Err(CommandResult::NotDecided(ApprovalFailure::Outdated));
         }
         made?;
@@ -405,7 +503,7 @@ impl State {
         Ok(AdminAction::ChangeApprove)
     }
 
-    pub(crate) fn force(
+    pub(crate) fn force_two_person_mode(
         &mut self,
         entry: &mut Entry,
         actor: &str,
@@ -429,9 +527,8 @@ impl State {
         let event =
             AdminEvent { actor, action: AdminAction::BreakGlass, target: "log", name: &reason };
         self.plain_record(entry, event);
-        self.console.control.get_or_insert_default().broken =
+        self.changes.control.get_mut(entry).get_or_insert_default().broken =
             Some(BreakGlassUse { time: entry.t, reason });
-        entry.touch(Row::Console(ConsoleRow::Control));
         Ok(())
     }
 
@@ -467,13 +564,12 @@ impl State {
                 if self.version() >= RELEASE_2_0 {
                     setting = setting.current();
                 }
-                let changed = setting != self.two_person();
+                let changed = setting != self.changes.two_person_mode();
                 if changed {
-                    let old = self.two_person_fields();
-                    self.console.control.get_or_insert_default().setting = setting;
-                    entry.touch(Row::Console(ConsoleRow::Control));
-                    self.void_changes(entry, None);
-                    let fields = (old, self.two_person_fields());
+                    let old = self.changes.two_person_fields();
+                    self.changes.control.get_mut(entry).get_or_insert_default().setting = setting;
+                    self.changes.void_of_policy(entry, None);
+                    let fields = (old, self.changes.two_person_fields());
                     let event = AdminEvent {
                         actor: &actor,
                         action: AdminAction::TwoPersonSet,
@@ -544,72 +640,15 @@ impl State {
         self.described_change(entry, &fields, &change);
     }
 
-    /// Voids the pending changes of this policy or, for `None`, of the two-person setting.
-    pub(crate) fn void_changes(&mut self, entry: &mut Entry, policy: Option<&str>) {
-        self.void_changes_where(entry, |one| match &one.change {
-            ProposedChange::Policy(put) => policy == Some(&put.name),
-            ProposedChange::Setting(..) => policy.is_none(),
-            ProposedChange::Set(_) | ProposedChange::Action(..) | ProposedChange::Access(_) => {
-                false
-            }
-        });
-    }
-
     /// Voids the pending changes that this user has proposed or approved, and those that name the
     /// user: they would apply to the name's next holder.
     pub(crate) fn void_changes_of(&mut self, entry: &mut Entry, user: &str) {
         let version = self.version();
-        self.void_changes_where(entry, |one| {
+        self.changes.void_pending_where(entry, |one| {
             let mut involved = one.approvers().chain([one.change.actor()]);
             involved.any(|name| may_be_same_user(name, user))
                 || matches!(&one.change, ProposedChange::Set(set) if names_user(set, user, version))
         });
-    }
-
-    /// Voids the pending changes, and the unused approvals of actions, whose author or approver has
-    /// this name.
-    pub(crate) fn void_changes_by(&mut self, entry: &mut Entry, name: &str) {
-        let is_involved = |one: &ChangeRequest| {
-            let mut involved = one.approvers().chain([one.change.actor()]);
-            involved.any(|user| may_be_same_user(user, name))
-        };
-        self.void_changes_where(entry, is_involved);
-        self.void_stored_changes(entry, |request| {
-            let is_action = matches!(request.change, ProposedChange::Action(..));
-            is_action && request.status == ApprovalStatus::Approved && is_involved(request)
-        });
-    }
-
-    pub(super) fn void_changes_where(
-        &mut self,
-        entry: &mut Entry,
-        ends: impl Fn(&ChangeRequest) -> bool,
-    ) {
-        self.void_stored_changes(entry, |request| {
-            request.status == ApprovalStatus::Waiting && ends(request)
-        });
-    }
-
-    fn void_stored_changes(&mut self, entry: &mut Entry, ends: impl Fn(&ChangeRequest) -> bool) {
-        self.console.changes.change_where(ends, |request| {
-            request.status = ApprovalStatus::Void;
-            request.drop_decided_commands();
-            entry.touch(Row::Console(ConsoleRow::Change(request.id.clone())));
-        });
-    }
-
-    /// The queue of each pending request. Decided ones make room.
-    pub(crate) fn queues_of_pending(&self) -> impl Iterator<Item = ChangeQueue<'_>> {
-        let pending = self.change_requests().filter(|one| one.status == ApprovalStatus::Waiting);
-        pending.map(|request| ChangeQueue::of(&request.change, request.team_name()))
-    }
-
-    pub(crate) fn forget_changes(&mut self, entry: &mut Entry) {
-        while self.console.changes_by_end.first().is_some_and(|(until, _)| *until <= entry.t)
-            && let Some((_, id)) = self.console.changes_by_end.pop_first()
-        {
-            self.console.remove_change(entry, id);
-        }
     }
 }
 

@@ -19,10 +19,7 @@ use crate::codec::encode;
 use crate::command::{
     GrantId, GuardrailScope, LockId, Micros, ReachOrigin, ServerId, SetHolder, TeamObject,
 };
-use crate::rows::console::ConsoleRow;
-use crate::rows::oauth::OAuthRow;
-use crate::rows::tools::ToolRow;
-use crate::rows::{KnownRow, ReachRow, Row, ScimRow, SenderRow, TeamRow};
+use crate::rows::Row;
 use crate::{Grant, State, StoredLock};
 
 /// Separates a guardrail's name from a place. No name has a space.
@@ -92,16 +89,22 @@ pub(crate) fn changed(
     // Their rows are touched only if they change, and their digests would take long.
     let is_certain = |kind| matches!(kind, ObjectKind::Set | ObjectKind::Mark);
     objects.retain(|it| is_certain(it.kind) || before.digest_of(it) != after.digest_of(it));
-    if rows.contains(&Row::OAuth(OAuthRow::Rules)) {
-        let [old, new] = [before, after].map(|it| it.sso_rule_parts().unwrap_or_default());
-        let teams = old.1.keys().chain(new.1.keys());
-        let teams = teams.filter(|team| old.1.get(*team) != new.1.get(*team)).map(String::as_str);
-        let names = teams.chain((old.0 != new.0).then_some(""));
-        objects.extend(names.map(|name| NamedObject::new(ObjectKind::SsoRules, name)));
+    if rows.contains(&Row::SsoRules(())) {
+        let (old_central, old_teams) = before.sso_rules.parts().unwrap_or_default();
+        let (new_central, new_teams) = after.sso_rules.parts().unwrap_or_default();
+        for team in old_teams.keys().chain(new_teams.keys()) {
+            if old_teams.get(team) != new_teams.get(team) {
+                objects.insert(NamedObject::new(ObjectKind::SsoRules, team));
+            }
+        }
+        if old_central != new_central {
+            // The central rules have no name.
+            objects.insert(NamedObject::new(ObjectKind::SsoRules, ""));
+        }
     }
     let servers = objects.iter().filter(|object| object.kind == ObjectKind::Server);
-    let servers = Vec::from_iter(servers.filter_map(|it| before.server_by_name(&it.name)));
-    for server in servers.iter().filter(|server| after.server(&server.id).is_some()) {
+    let servers = Vec::from_iter(servers.filter_map(|it| before.servers.by_name(&it.name)));
+    for server in servers.iter().filter(|server| after.servers.get(&server.id).is_some()) {
         let kept = after.guardrails_on(server.id);
         let lost = before.guardrails_on(server.id).into_iter();
         let lost = lost.filter(|policy| kept.iter().all(|it| it.name != policy.name));
@@ -109,7 +112,7 @@ pub(crate) fn changed(
         objects.extend(lost.map(|policy| NamedObject::guardrail_at(&policy.name, &place)));
     }
     if !servers.is_empty() || rows.iter().any(|row| matches!(row, Row::Grant(_))) {
-        let locks = before.locks(before.now()).map(|lock| lock.terms.id);
+        let locks = before.locks.active(before.now()).map(|lock| lock.terms.id);
         let idle =
             locks.filter(|id| before.is_lock_effective(*id) && !after.is_lock_effective(*id));
         objects.extend(idle.map(|id| NamedObject::new(ObjectKind::Lock, id.to_string())));
@@ -121,15 +124,15 @@ impl State {
     /// Whether the lock exists, and so do its server and its grant.
     #[must_use]
     pub fn is_lock_effective(&self, id: LockId) -> bool {
-        self.lock(id).map(|lock| &lock.terms.target).is_some_and(|target| {
-            target.server.is_none_or(|server| self.server(&server).is_some())
-                && target.grant.is_none_or(|grant| !self.is_revoked(&grant))
+        self.locks.get(id).map(|lock| &lock.terms.target).is_some_and(|target| {
+            target.server.is_none_or(|server| self.servers.get(&server).is_some())
+                && target.grant.is_none_or(|grant| !self.grants.is_revoked(&grant))
         })
     }
 
     /// The locks that can stop a call.
     pub fn effective_locks(&self, now: Micros) -> impl Iterator<Item = &StoredLock> {
-        self.locks(now).filter(|lock| self.is_lock_effective(lock.terms.id))
+        self.locks.active(now).filter(|lock| self.is_lock_effective(lock.terms.id))
     }
 
     #[must_use]
@@ -142,34 +145,36 @@ impl State {
         &self,
         NamedObject { kind, name }: &NamedObject,
     ) -> Option<ObjectDigest> {
-        let server = || self.server_by_name(name);
+        let server = || self.servers.by_name(name);
         Some(match kind {
             ObjectKind::Capture => digest(&self.capture()),
-            ObjectKind::Check => digest(&self.external_check(name)?.revision),
+            ObjectKind::Check => digest(&self.checks.get(name)?.revision),
             ObjectKind::Credential => {
                 let (name, owner) = name
                     .split_once(OWNER_SEPARATOR)
                     .map_or((&**name, None), |(name, owner)| (name, Some(owner)));
                 let stored = self.credential(owner, name)?;
-                let team = self.team_of(&TeamObject::Credential(name.into()));
+                let team = self.teams.team_of(&TeamObject::Credential(name.into()));
                 digest(&(stored.id, stored.version, team))
             }
-            ObjectKind::Destination => digest(&self.destination(name)?.revision),
-            ObjectKind::Grant => self.digest_of_grant(self.grant_by_label(name)?),
+            ObjectKind::Destination => digest(&self.destinations.get(name)?.revision),
+            ObjectKind::Grant => self.digest_of_grant(self.grants.by_label(name)?),
             ObjectKind::Guardrails => self.digest_of_guardrail(name)?,
             ObjectKind::Hold => digest(self.legal_holds.get(name)?),
-            ObjectKind::Issuer => digest(&self.issuer(name)?.revision),
+            ObjectKind::Issuer => digest(&self.issuers.get(name)?.revision),
             ObjectKind::Lock => {
                 let id = LockId::parse(name)?;
-                digest(&(&self.lock(id)?.terms, self.team_of(&TeamObject::Lock(id))))
+                digest(&(&self.locks.get(id)?.terms, self.teams.team_of(&TeamObject::Lock(id))))
             }
             ObjectKind::Mark => {
                 let (policy, mark) = name.split_once('/')?;
-                digest(self.former_marks(policy).find(|(it, _)| *it == mark)?.1)
+                digest(self.teams.former_marks(policy).find(|(it, _)| *it == mark)?.1)
             }
-            ObjectKind::OAuth => digest(self.connector(&server()?.id)?),
-            ObjectKind::Policy => digest(&(self.policy(name)?.digest, self.team_of_policy(name))),
-            ObjectKind::Retention => digest(&self.retention_us()),
+            ObjectKind::OAuth => digest(self.connectors.get(&server()?.id)?),
+            ObjectKind::Policy => {
+                digest(&(self.policies.get(name)?.digest, self.teams.team_of_policy(name)))
+            }
+            ObjectKind::Retention => digest(&self.settings.retention_us()),
             ObjectKind::Role => {
                 let role = self.role_assignment_of(name)?;
                 if self.is_sso_role(name) {
@@ -178,35 +183,35 @@ impl State {
                 let limits = (self.role_servers(name), self.further_roles(name));
                 digest(&(role.role, role.expires.0, limits))
             }
-            ObjectKind::Scim => digest(&self.scim_setting().map(|it| (it.is_enabled, &it.groups))),
+            ObjectKind::Scim => digest(&self.scim.setting().map(|it| (it.is_enabled, &it.groups))),
             ObjectKind::Server => {
                 let id = server()?.id;
-                let mode = self.inventory(id).on_change;
-                digest(&(id, server()?.revision, mode, self.team_of_server(id)))
+                let mode = self.tools.inventory(id).on_change;
+                digest(&(id, server()?.revision, mode, self.teams.team_of_server(id)))
             }
             ObjectKind::Set => {
-                let values = self.known_values(SetHolder::Shared, name).iter();
+                let values = self.known.values_of(SetHolder::Shared, name).iter();
                 let values = values.map(|(hash, value)| (hash, value.until.map(|time| time.0)));
                 digest(&Some(Vec::from_iter(values)).filter(|values| !values.is_empty())?)
             }
-            ObjectKind::Shadow => digest(&self.shadow(name)?.digest),
+            ObjectKind::Shadow => digest(&self.shadows.get(name)?.digest),
             ObjectKind::SsoRules => {
-                let (central, mut of_teams) = self.sso_rule_parts()?;
+                let (central, mut of_teams) = self.sso_rules.parts()?;
                 let rules = if name.is_empty() { central } else { of_teams.remove(name)?.into() };
                 digest(&rules.to_string())
             }
             ObjectKind::Team => {
-                let terms = (self.teams.descriptions.get(name)?, self.namespace_of(name));
+                let terms = (self.teams.descriptions.get(name)?, self.teams.namespace_of(name));
                 // Pending requests have the digests of earlier releases.
                 let reach = self.access.team_reach.get(name);
                 reach.map_or_else(|| digest(&terms), |reach| digest(&(terms, reach)))
             }
-            ObjectKind::Tool => digest(&self.inventory(server()?.id).decisions),
-            ObjectKind::TwoPerson => digest(&self.two_person()),
+            ObjectKind::Tool => digest(&self.tools.inventory(server()?.id).decisions),
+            ObjectKind::TwoPerson => digest(&self.changes.two_person_mode()),
             // What `user allow` would lift.
             ObjectKind::User => {
                 let user = self.sso_user(name)?;
-                let revoked = user.grants.values().filter(|grant| self.is_revoked(grant));
+                let revoked = user.grants.values().filter(|grant| self.grants.is_revoked(grant));
                 digest(&(user.removed, Vec::from_iter(revoked)))
             }
             // These are parts of the objects above, or no administrator configures them.
@@ -231,7 +236,7 @@ impl State {
         let prefix = self.parts_of(holder).find(|(_, part)| part.id == grant.id).map(|it| it.0);
         let expires = grant.expires.map(|time| time.0);
         let terms = (grant.id, grant.server, &grant.owner, &grant.policy, expires);
-        let terms = (terms, prefix, self.binding(&holder.id));
+        let terms = (terms, prefix, self.senders.binding(&holder.id));
         // Pending requests have the digests of earlier releases, and must survive the upgrade.
         let is_isolated = grant.isolation() == Some(ReachOrigin::Stated);
         if is_isolated { digest(&(terms, is_isolated)) } else { digest(&terms) }
@@ -239,23 +244,23 @@ impl State {
 
     fn digest_of_guardrail(&self, name: &str) -> Option<ObjectDigest> {
         let Some((policy, place)) = name.split_once(PLACE_SEPARATOR) else {
-            return self.guardrails().get(name).map(digest);
+            return self.teams.guardrails().get(name).map(digest);
         };
         let scope = match place.split_once(' ')? {
             ("team", team) => GuardrailScope::Team(team.into()),
-            ("server", server) => GuardrailScope::Server(self.server_by_name(server)?.id),
+            ("server", server) => GuardrailScope::Server(self.servers.by_name(server)?.id),
             _ => GuardrailScope::All,
         };
         self.teams.guardrails.get(&scope)?.contains(policy).then(ObjectDigest::default)
     }
 
     fn server_object(&self, kind: ObjectKind, id: ServerId) -> Option<NamedObject> {
-        Some(NamedObject::new(kind, &*self.server(&id)?.name))
+        Some(NamedObject::new(kind, &*self.servers.get(&id)?.name))
     }
 
     /// A grant with its further parts.
     fn grant_objects(&self, id: GrantId) -> impl Iterator<Item = NamedObject> {
-        let grants = self.ids_under(id).filter_map(|id| self.grant(&id));
+        let grants = self.ids_under(id).filter_map(|id| self.grants.get(&id));
         grants.map(|grant| NamedObject::new(ObjectKind::Grant, &*grant.label))
     }
 
@@ -264,19 +269,20 @@ impl State {
     fn objects_in(&self, row: &Row) -> Vec<NamedObject> {
         let named = |kind, name: &str| Some(NamedObject::new(kind, name));
         let object = match row {
-            Row::Grant(id) | Row::Parts(id) | Row::Sender(SenderRow::Binding(id)) => {
+            Row::Grant(id) | Row::Parts(id) | Row::Binding(id) => {
                 return self.grant_objects(*id).collect();
             }
-            Row::Team(row) => return self.objects_in_team_row(row),
-            Row::Access(row) => match &**row {
-                ReachRow::TeamReach(team) => named(ObjectKind::Team, team),
-                ReachRow::Removal(_) | ReachRow::SeenToken(_) | ReachRow::FirstList(..) => None,
-            },
-            Row::Capture => named(ObjectKind::Capture, ""),
+            Row::Guardrails(scope) => return self.guardrail_objects(scope),
+            Row::Team(name) | Row::Namespace(name) | Row::TeamReach(name) => {
+                named(ObjectKind::Team, name)
+            }
+            Row::FormerMarks(it) => named(ObjectKind::Mark, &format!("{}/{}", it.policy, it.mark)),
+            Row::TeamObject(TeamObject::Credential(name)) => named(ObjectKind::Credential, name),
+            Row::Capture(()) => named(ObjectKind::Capture, ""),
             Row::Check(name) => named(ObjectKind::Check, name),
-            Row::Console(ConsoleRow::Control) => named(ObjectKind::TwoPerson, ""),
+            Row::TwoPerson(()) => named(ObjectKind::TwoPerson, ""),
             Row::Credential(id) => {
-                let stored = self.credential_by_id(id).filter(|it| !it.is_internal());
+                let stored = self.credentials.get(id).filter(|it| !it.is_internal());
                 stored.and_then(|it| {
                     let owner = it.owner.as_ref().map(|owner| [OWNER_SEPARATOR, owner].concat());
                     named(ObjectKind::Credential, &[&*it.name, &owner.unwrap_or_default()].concat())
@@ -284,21 +290,22 @@ impl State {
             }
             Row::Destination(name) => named(ObjectKind::Destination, name),
             Row::Issuer(name) => named(ObjectKind::Issuer, name),
-            Row::Known(row) => match &**row {
-                KnownRow::Value((_, set, _)) => named(ObjectKind::Set, set),
-                KnownRow::Key(_) | KnownRow::Supplied(..) => None,
-            },
+            Row::KnownValue(((_, set), _)) => named(ObjectKind::Set, set),
             Row::LegalHold(name) => named(ObjectKind::Hold, name),
-            Row::Lock(id) => named(ObjectKind::Lock, &id.to_string()),
-            Row::OAuth(OAuthRow::Connector(id)) => self.server_object(ObjectKind::OAuth, *id),
-            Row::Policy(name) => named(ObjectKind::Policy, name),
-            Row::Scim(row) if **row == ScimRow::Setting => named(ObjectKind::Scim, ""),
-            Row::Server(id) | Row::Tools(ToolRow::Inventory(id)) => {
+            Row::Lock(id) | Row::TeamObject(TeamObject::Lock(id)) => {
+                named(ObjectKind::Lock, &id.to_string())
+            }
+            Row::Connector(id) => self.server_object(ObjectKind::OAuth, *id),
+            Row::Policy(name) | Row::TeamObject(TeamObject::Policy(name)) => {
+                named(ObjectKind::Policy, name)
+            }
+            Row::ScimSetting(()) => named(ObjectKind::Scim, ""),
+            Row::Server(id) | Row::Inventory(id) | Row::TeamObject(TeamObject::Server(id)) => {
                 self.server_object(ObjectKind::Server, *id)
             }
-            Row::Setting(_) => named(ObjectKind::Retention, ""),
+            Row::Retention(()) => named(ObjectKind::Retention, ""),
             Row::Shadow(name) => named(ObjectKind::Shadow, name),
-            Row::Tools(ToolRow::Staff(user) | ToolRow::RoleTerms(user)) => {
+            Row::Role(user) | Row::RoleTerms(user) | Row::FurtherRoles(user) => {
                 named(ObjectKind::Role, user)
             }
             _ => None,
@@ -306,30 +313,17 @@ impl State {
         Vec::from_iter(object)
     }
 
-    fn objects_in_team_row(&self, row: &TeamRow) -> Vec<NamedObject> {
-        let (kind, name) = match row {
-            TeamRow::Team(name) | TeamRow::Namespace(name) => (ObjectKind::Team, name.clone()),
-            TeamRow::Roles(user) => (ObjectKind::Role, user.clone()),
-            TeamRow::FormerMarks(it) => (ObjectKind::Mark, format!("{}/{}", it.policy, it.mark)),
-            TeamRow::Object(TeamObject::Policy(name)) => (ObjectKind::Policy, name.clone()),
-            TeamRow::Object(TeamObject::Credential(name)) => (ObjectKind::Credential, name.clone()),
-            TeamRow::Object(TeamObject::Lock(id)) => (ObjectKind::Lock, id.to_string()),
-            TeamRow::Object(TeamObject::Server(id)) => {
-                return Vec::from_iter(self.server_object(ObjectKind::Server, *id));
-            }
-            TeamRow::Guardrails(scope) => {
-                let place = match scope {
-                    GuardrailScope::All => "all servers".into(),
-                    GuardrailScope::Team(team) => format!("team {team}"),
-                    GuardrailScope::Server(id) => {
-                        [SERVER_PLACE, self.server(id).map_or("", |it| &it.name)].concat()
-                    }
-                };
-                let policies = self.teams.guardrails.get(scope).into_iter().flatten();
-                return policies.map(|policy| NamedObject::guardrail_at(policy, &place)).collect();
+    /// The guardrails in one place.
+    fn guardrail_objects(&self, scope: &GuardrailScope) -> Vec<NamedObject> {
+        let place = match scope {
+            GuardrailScope::All => "all servers".into(),
+            GuardrailScope::Team(team) => format!("team {team}"),
+            GuardrailScope::Server(id) => {
+                [SERVER_PLACE, self.servers.get(id).map_or("", |it| &it.name)].concat()
             }
         };
-        Vec::from([NamedObject::new(kind, name)])
+        let policies = self.teams.guardrails.get(scope).into_iter().flatten();
+        policies.map(|policy| NamedObject::guardrail_at(policy, &place)).collect()
     }
 
     /// The objects that a change's meaning depends on, apart from those that it touches.

@@ -5,13 +5,25 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::terms::OutdatedPart;
+use crate::approvals::calls::RequestTable;
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, RELEASE_1_2, TeamObject};
-use crate::rows::oauth::OAuthRow;
-use crate::rows::tools::ToolRow;
-use crate::rows::{Row, TeamRow};
+use crate::rows::Row;
 use crate::table::KeyTable;
 use crate::{ApprovalRequest, ApprovalStatus, State};
+
+impl RequestTable {
+    /// The requests of these grants. It reads the grants or the requests, whichever are fewer.
+    pub(crate) fn of_grants(&self, grants: Option<&KeyTable<GrantId>>) -> Vec<&ApprovalRequest> {
+        match grants {
+            None => Vec::new(),
+            Some(grants) if grants.len() < self.rows.len() => {
+                grants.iter().flat_map(|grant| self.of_grant(*grant)).collect()
+            }
+            Some(grants) => self.iter().filter(|it| grants.contains(&it.grant)).collect(),
+        }
+    }
+}
 
 impl State {
     /// Has the requests checked when the present command is done.
@@ -21,18 +33,18 @@ impl State {
         } else {
             // Members of an earlier version check all requests at once, and so also void those
             // whose grant has expired.
-            self.void_outdated(entry, self.outdated(self.requests()));
+            self.void_outdated(entry, self.outdated_among(self.requests.iter()));
         }
     }
 
     pub(crate) fn void_outdated_requests_of(&mut self, entry: &mut Entry, grant: GrantId) {
-        self.void_outdated(entry, self.outdated(self.requests_of(grant)));
+        self.void_outdated(entry, self.outdated_among(self.requests.of_grant(grant)));
     }
 
     /// Runs before a grant changes. Its expiry has changed no row, and a later one must not revive
     /// its requests.
     pub(crate) fn void_requests_if_expired(&mut self, entry: &mut Entry, grant: GrantId) {
-        let expires = self.grant(&grant).and_then(|grant| grant.expires);
+        let expires = self.grants.get(&grant).and_then(|grant| grant.expires);
         if self.version() >= RELEASE_1_2 && expires.is_some_and(|end| end <= entry.t) {
             self.void_outdated_requests_of(entry, grant);
         }
@@ -46,9 +58,9 @@ impl State {
         let outdated = match owner {
             Some(owner) => {
                 let grants = self.grants_of_owner(owner);
-                self.outdated(grants.flat_map(|grant| self.requests_of(grant.id)))
+                self.outdated_among(grants.flat_map(|grant| self.requests.of_grant(grant.id)))
             }
-            None => self.outdated(self.requests()),
+            None => self.outdated_among(self.requests.iter()),
         };
         self.void_outdated(entry, outdated);
     }
@@ -56,8 +68,8 @@ impl State {
     /// Runs after a command that has called [`Self::void_outdated_requests`].
     pub(crate) fn void_requests_of_changed_rows(&mut self, entry: &mut Entry) {
         let outdated = match self.dependent_requests(&entry.dirty) {
-            Some(requests) => self.outdated(requests.into_iter()),
-            None => self.outdated(self.requests()),
+            Some(requests) => self.outdated_among(requests.into_iter()),
+            None => self.outdated_among(self.requests.iter()),
         };
         self.void_outdated(entry, outdated);
     }
@@ -66,63 +78,43 @@ impl State {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`is_current` reads only these rows")]
     fn dependent_requests(&self, rows: &BTreeSet<Row>) -> Option<Vec<&ApprovalRequest>> {
         // Roles, names and marks decide only whether the votes still count.
-        let voted = self.tools.voted_requests.iter();
-        let mut found = Vec::from_iter(voted.filter_map(|id| self.request(id)));
+        let voted = self.requests.voted.iter();
+        let mut found = Vec::from_iter(voted.filter_map(|id| self.requests.get(id)));
         let mut objects = BTreeSet::new();
         for row in rows {
             objects.insert(match row {
                 Row::Grant(grant) => {
-                    found.extend(self.requests_of(*grant));
+                    found.extend(self.requests.of_grant(*grant));
                     continue;
                 }
                 // The accounts decide which spellings of a name share their credentials.
-                Row::OAuth(OAuthRow::SsoUser(name)) => {
-                    found.extend(self.grants_of_owner(name).flat_map(|it| self.requests_of(it.id)));
+                Row::SsoUser(name) => {
+                    found.extend(
+                        self.grants_of_owner(name).flat_map(|it| self.requests.of_grant(it.id)),
+                    );
                     continue;
                 }
-                Row::Policy(name) if self.is_guardrail(name) => return None,
+                Row::Policy(name) if self.teams.is_guardrail(name) => return None,
                 Row::Policy(name) => TeamObject::Policy(name.clone()),
                 Row::Server(server)
-                | Row::OAuth(OAuthRow::Connector(server))
-                | Row::Tools(
-                    ToolRow::Inventory(server)
-                    | ToolRow::Pinned(server)
-                    | ToolRow::Tool(server, _)
-                    | ToolRow::Variants(server, _),
-                ) => TeamObject::Server(*server),
-                Row::Team(row) => match &**row {
-                    TeamRow::Guardrails(_) => return None,
-                    TeamRow::Object(object) => object.clone(),
-                    TeamRow::Team(_)
-                    | TeamRow::Roles(_)
-                    | TeamRow::Namespace(_)
-                    | TeamRow::FormerMarks(_) => continue,
-                },
+                | Row::Connector(server)
+                | Row::Inventory(server)
+                | Row::Pinned(server)
+                | Row::Tool((server, _))
+                | Row::Variants((server, _)) => TeamObject::Server(*server),
+                Row::Guardrails(_) => return None,
+                Row::TeamObject(object) => object.clone(),
                 _ => continue,
             });
         }
         for object in objects {
-            found.extend(self.requests_among(match object {
-                TeamObject::Server(id) => self.grant_indexes.by_server.get(&id),
-                TeamObject::Policy(name) => self.grant_indexes.by_policy.get(&name),
+            found.extend(self.requests.of_grants(match object {
+                TeamObject::Server(id) => self.grants.ids_on(&id),
+                TeamObject::Policy(name) => self.grants.ids_with_policy(&name),
                 TeamObject::Credential(_) | TeamObject::Lock(_) => None,
             }));
         }
         Some(found)
-    }
-
-    /// The requests of these grants. It reads the grants or the requests, whichever are fewer.
-    pub(crate) fn requests_among(
-        &self,
-        grants: Option<&KeyTable<GrantId>>,
-    ) -> Vec<&ApprovalRequest> {
-        match grants {
-            None => Vec::new(),
-            Some(grants) if grants.len() < self.tools.requests.len() => {
-                grants.iter().flat_map(|grant| self.requests_of(*grant)).collect()
-            }
-            Some(grants) => self.requests().filter(|it| grants.contains(&it.grant)).collect(),
-        }
     }
 
     fn void_outdated(&mut self, entry: &mut Entry, requests: Vec<ApprovalRequest>) {
@@ -132,7 +124,7 @@ impl State {
         // A request stores only one digest of its target, so the change tells which part differs.
         let is_of_credential = entry.dirty.iter().any(|row| matches!(row, Row::Credential(_)));
         for request in requests {
-            let reason = match self.what_outdates(&request) {
+            let reason = match self.outdated_part(&request) {
                 Some(OutdatedPart::Grant) => "its grant was revoked or has expired",
                 Some(OutdatedPart::Policy) => "its policy has changed",
                 Some(OutdatedPart::Tool) => "its tool's definition has changed",
@@ -146,7 +138,7 @@ impl State {
         }
     }
 
-    fn outdated<'s>(
+    fn outdated_among<'s>(
         &self,
         requests: impl Iterator<Item = &'s ApprovalRequest>,
     ) -> Vec<ApprovalRequest> {

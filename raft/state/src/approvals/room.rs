@@ -50,12 +50,12 @@ impl State {
     pub(crate) fn displaced_by(&self, grant: GrantId, parts: &[Vec<u8>]) -> Option<Vec<String>> {
         let waits =
             |it: &&ApprovalRequest| it.status == ApprovalStatus::Waiting && self.now() < it.until;
-        let mut waiting = Vec::from_iter(self.requests_of(grant).filter(waits));
+        let mut waiting = Vec::from_iter(self.requests.of_grant(grant).filter(waits));
         waiting.sort_by_key(|request| request.asked);
         let sizes = waiting.iter().map(|request| request.bytes());
         let mut bytes: usize = sizes.chain(parts.iter().map(Vec::len)).sum();
         let mut count = waiting.len();
-        let mut total = self.tools.request_bytes;
+        let mut total = self.requests.total_bytes();
         let mut displaced = Vec::new();
         waiting.retain(|request| request.approvers.is_empty() && self.version() >= RELEASE_1_1);
         let mut oldest = waiting.into_iter();
@@ -78,14 +78,14 @@ impl State {
         if !displaced.is_empty() {
             // A void request tells a held call why it ended. But a flood must not fill the table.
             let is_void = |it: &&ApprovalRequest| it.status == ApprovalStatus::Void;
-            let void = self.requests_of(request.grant).filter(is_void);
+            let void = self.requests.of_grant(request.grant).filter(is_void);
             let mut void = Vec::from_iter(void.map(|it| (it.asked, it.id.clone())));
             void.sort_unstable();
             for (_, id) in void.into_iter().rev().skip(self.waiting_per_grant()) {
-                self.request_remove(entry, id);
+                self.requests.remove(entry, &id);
             }
             let displaced =
-                Vec::from_iter(displaced.iter().filter_map(|id| self.request(id)).cloned());
+                Vec::from_iter(displaced.iter().filter_map(|id| self.requests.get(id)).cloned());
             if self.version() >= RELEASE_1_2 {
                 for old in displaced.iter() {
                     self.record_displacement(entry, old, &request.id);
@@ -93,7 +93,7 @@ impl State {
             }
             self.void(entry, displaced, "newer requests have displaced it");
         }
-        self.request_put(entry, request);
+        self.requests.put(entry, request);
     }
 
     /// An approver may know of the request, and an auditor must see why it had no decision.

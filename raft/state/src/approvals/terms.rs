@@ -65,9 +65,9 @@ impl State {
         let mut affected = match user {
             Some(user) => {
                 let grants = self.grants_of_owner(user).filter(|grant| grant.server == server);
-                grants.flat_map(|grant| self.requests_of(grant.id)).collect()
+                grants.flat_map(|grant| self.requests.of_grant(grant.id)).collect()
             }
-            None => self.requests_among(self.grant_indexes.by_server.get(&server)),
+            None => self.requests.of_grants(self.grants.ids_on(&server)),
         };
         affected.retain(|request| request.terms.is_some());
         let affected = affected.into_iter().cloned().collect();
@@ -76,15 +76,15 @@ impl State {
 
     /// Binds the requests of earlier versions to their servers as they are now.
     pub(crate) fn migrate_requests(&mut self, entry: &mut Entry) {
-        for mut request in self.requests().cloned().collect::<Vec<_>>() {
-            let grant = self.grant(&request.grant);
+        for mut request in self.requests.iter().cloned().collect::<Vec<_>>() {
+            let grant = self.grants.get(&request.grant);
             request.terms = grant.and_then(|grant| self.new_terms(grant));
-            self.request_put(entry, request);
+            self.requests.put(entry, request);
         }
     }
 
     fn call_target(&self, grant: &Grant) -> [u8; 32] {
-        let upstream = self.server(&grant.server).map(|server| &server.upstream);
+        let upstream = self.servers.get(&grant.server).map(|server| &server.upstream);
         let mut credentials = Vec::new();
         for text in upstream.into_iter().flat_map(texts_with_references) {
             for (scheme, owner) in [("stored:", None), ("own:", grant.owner.as_deref())] {
@@ -97,7 +97,7 @@ impl State {
             }
         }
         let account = self.account_of(grant);
-        let connector = self.connector(&grant.server);
+        let connector = self.connectors.get(&grant.server);
         let target = (grant.server, upstream, credentials, connector, account);
         let mut hash = Sha256::new_with_prefix(encode(&target));
         // The request's rules are numbered by these policies, and its values are for their sets.

@@ -7,12 +7,12 @@ use alloc::vec::Vec;
 
 use super::objects::{self, NamedObject};
 use crate::State;
-use crate::audit::entry::{Entry, EntryMeta};
+use crate::audit::entry::Entry;
 use crate::catalog::StateChange;
 use crate::command::Command;
 use crate::effects::CommandResult;
 use crate::rows::Row;
-use crate::rows::tools::{ApprovalStatus, ToolRow};
+use crate::rows::tools::ApprovalStatus;
 
 /// A copy of the state on which commands are tried one after the other.
 #[derive(Debug)]
@@ -47,8 +47,7 @@ impl<'a> ChangeTrial<'a> {
     /// still run: a plan is tried before the keys that it needs are created.
     pub fn apply(&mut self, commands: &[Command]) -> TrialStep {
         let before = self.state.clone();
-        let meta = EntryMeta { term: 0, log_index: 0, node: 0, stamp: None };
-        let mut entry = Entry::new(meta, before.now());
+        let mut entry = Entry::uncommitted(before.now());
         let mut failures = Vec::new();
         for command in commands {
             let consequences = StateChange::of(command).rules().consequences();
@@ -66,16 +65,16 @@ impl<'a> ChangeTrial<'a> {
             self.state.void_requests_of_changed_rows(&mut step.entry);
         }
         let is_void =
-            |id| self.state.request(id).is_some_and(|it| it.status == ApprovalStatus::Void);
+            |id| self.state.requests.get(id).is_some_and(|it| it.status == ApprovalStatus::Void);
         let of_calls = step.entry.dirty.iter().filter_map(|row| {
-            let Row::Tools(ToolRow::Request(id)) = row else {
+            let Row::Request(id) = row else {
                 return None;
             };
-            let old = step.before.request(id).filter(|old| step.before.now() < old.until)?;
+            let old = step.before.requests.get(id).filter(|old| step.before.now() < old.until)?;
             (is_void(id) && !old.is_in_use()).then(|| (id.clone(), old.status))
         });
         let keys = Vec::from_iter(step.changed.iter().map(NamedObject::key));
-        let crossed = step.before.change_requests().filter(|request| {
+        let crossed = step.before.changes.iter().filter(|request| {
             let mut objects = request.basis.iter().map(|basis| &basis.objects);
             objects.any(|objects| keys.iter().any(|key| objects.contains_key(key)))
         });

@@ -38,7 +38,7 @@ impl State {
     /// The actor name for actions with the `admin.token` that has this ID.
     #[must_use]
     pub fn token_actor(&self, id: &str) -> String {
-        let is_marked = self.two_person() == TwoPersonMode::Everything;
+        let is_marked = self.changes.two_person_mode() == TwoPersonMode::Everything;
         format!("{}{id}", if is_marked { TOKEN_ACTOR } else { "" })
     }
 
@@ -54,7 +54,7 @@ impl State {
     /// Whether the SSO rules give roles. Rules that cannot be read count as giving them.
     #[must_use]
     pub fn has_role_rules(&self) -> bool {
-        self.sign_in_rules().is_some_and(|rules| {
+        self.sso_rules.get().is_some_and(|rules| {
             // Members of an earlier release decide this way, and all members must agree.
             if self.version() < USER_IDS {
                 return rules.text.contains(r#""roles":[{"#);
@@ -67,13 +67,13 @@ impl State {
     /// Whether this command must be approved before it is applied.
     #[must_use]
     pub fn needs_approval(&self, command: &Command) -> bool {
-        self.waits(StateChange::of(command))
+        self.change_needs_approval(StateChange::of(command))
     }
 
-    fn waits(&self, change: StateChange<'_>) -> bool {
+    fn change_needs_approval(&self, change: StateChange<'_>) -> bool {
         match change.rules().approval(self) {
             ApprovalClass::Routine | ApprovalClass::Immediate => false,
-            ApprovalClass::WaitsFrom(mode) => self.two_person() >= mode,
+            ApprovalClass::WaitsFrom(mode) => self.changes.two_person_mode() >= mode,
         }
     }
 
@@ -81,19 +81,21 @@ impl State {
     pub(crate) fn lacks_approval(&self, change: StateChange<'_>) -> bool {
         // A proposal is stored until it has its approval.
         let is_proposal = matches!(change, StateChange::Approval(ApprovalChange::Propose { .. }));
-        self.two_person() != TwoPersonMode::Never && !is_proposal && self.waits(change)
+        self.changes.two_person_mode() != TwoPersonMode::Never
+            && !is_proposal
+            && self.change_needs_approval(change)
     }
 
     pub(crate) fn change_waits(&self, change: &ProposedChange, kind: ChangeKind) -> bool {
         match change {
             ProposedChange::Policy(put) => {
-                let revision = self.policy(&put.name).map_or(0, |policy| policy.revision);
+                let revision = self.policies.get(&put.name).map_or(0, |policy| policy.revision);
                 let is_conflict = put.expected.is_some_and(|expected| expected != revision);
-                !self.is_active(put)
+                !self.policies.is_active(put)
                     && !is_conflict
                     && self.needs_two_person_approval(&put.name, kind)
             }
-            ProposedChange::Setting(_, setting) => *setting < self.two_person(),
+            ProposedChange::Setting(_, setting) => *setting < self.changes.two_person_mode(),
             ProposedChange::Set(_)
                 if kind == ChangeKind::Proposal && self.version() >= RELEASE_1_2 =>
             {
@@ -102,7 +104,9 @@ impl State {
             ProposedChange::Set(set) => set
                 .commands()
                 .map_or(true, |commands| commands.iter().any(|one| self.needs_approval(one))),
-            ProposedChange::Action(..) => self.two_person() == TwoPersonMode::Everything,
+            ProposedChange::Action(..) => {
+                self.changes.two_person_mode() == TwoPersonMode::Everything
+            }
             ProposedChange::Access(_) => true,
         }
     }
@@ -112,7 +116,7 @@ impl State {
     #[must_use]
     pub fn approvals_needed(&self, author: &str) -> u8 {
         let is_user = self.role_assignment_of(author).is_some() && !author.starts_with(TOKEN_ACTOR);
-        if is_user || self.two_person() != TwoPersonMode::Everything { 1 } else { 2 }
+        if is_user || self.changes.two_person_mode() != TwoPersonMode::Everything { 1 } else { 2 }
     }
 
     /// Whether the actor is the grant's owner, or has its link.
@@ -123,6 +127,6 @@ impl State {
     /// The grant through whose link this actor acts.
     pub(crate) fn linked_grant(&self, actor: &str) -> Option<&Grant> {
         let id = actor.strip_prefix(LINK_ACTOR)?.as_bytes().try_into().ok()?;
-        self.grant(&GrantId(id))
+        self.grants.get(&GrantId(id))
     }
 }

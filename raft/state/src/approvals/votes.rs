@@ -23,7 +23,7 @@ impl State {
     #[must_use]
     pub fn status_now(&self, request: &ApprovalRequest) -> ApprovalStatus {
         let may_lack_votes =
-            self.has_suspensions() || self.has_locks() || !request.named.is_empty();
+            self.scim.has_suspensions() || self.locks.any() || !request.named.is_empty();
         let is_approved = request.status == ApprovalStatus::Approved;
         if is_approved && may_lack_votes && !self.has_enough_votes(request) {
             ApprovalStatus::Waiting
@@ -51,7 +51,7 @@ impl State {
 
     /// Whether the user's vote is the owner's confirmation, which all of the rules allow.
     pub(super) fn is_confirmer(&self, user: &str, request: &ApprovalRequest) -> bool {
-        let owner = self.grant(&request.grant).map(|grant| grant.owner.as_deref());
+        let owner = self.grants.get(&request.grant).map(|grant| grant.owner.as_deref());
         request.options.owner.is_some()
             && owner.is_some_and(|owner| {
                 self.is_owned_by(owner, user) || (owner.is_none() && user == UNNAMED_CLIENT_USER)
@@ -61,7 +61,7 @@ impl State {
     /// The name under which a confirmation in the grant's client is recorded.
     #[must_use]
     pub fn client_user(&self, grant: &GrantId) -> String {
-        let owner = self.grant(grant).and_then(|grant| grant.owner.as_deref());
+        let owner = self.grants.get(grant).and_then(|grant| grant.owner.as_deref());
         owner.unwrap_or(UNNAMED_CLIENT_USER).into()
     }
 

@@ -16,11 +16,11 @@ use super::baseline_cursor::BaselineCursor;
 use super::describe::{self, BaselineObject, DescribedFields};
 use super::entry::Entry;
 use super::text;
+use crate::audit::table::AuditLogTables;
 use crate::catalog::kinds::{all_in_order, rules_of};
 use crate::catalog::rules::BaselinePart;
 use crate::command::{GrantId, LockId, ServerId, UserId};
 use crate::effects::CommandResult;
-use crate::rows::Row;
 use crate::{State, limits};
 
 /// The order in which members of earlier releases write the same records.
@@ -46,34 +46,35 @@ const BASELINE_ORDER: &[ObjectKind] = &[
     ObjectKind::Team,
 ];
 
-impl State {
+impl AuditLogTables {
     /// Whether a baseline is unfinished. The leader then proposes `Command::Baseline`.
     #[must_use]
-    pub const fn baseline_is_due(&self) -> bool {
+    pub fn baseline_is_due(&self) -> bool {
         self.baseline.is_some()
     }
+}
 
+impl State {
     /// Starts a baseline, unless the log is new and its records will describe everything anyway.
     pub(crate) fn baseline_after_upgrade(&mut self, entry: &mut Entry) {
-        let is_restored = self.genesis().is_some_and(|log| log.prior.is_some());
-        let is_empty = self.servers.is_empty()
-            && self.policies.is_empty()
-            && self.staff().next().is_none()
-            && self.users().next().is_none()
-            && self.sign_in_rules().is_none();
+        let is_restored = self.cluster.genesis().is_some_and(|log| log.prior.is_some());
+        let is_empty = self.servers.rows.is_empty()
+            && self.policies.rows.is_empty()
+            && self.roles.iter().next().is_none()
+            && self.directory.iter().next().is_none()
+            && self.sso_rules.get().is_none();
         if !is_empty {
             self.baseline_begin(entry);
         } else if is_restored {
             // The restore has yet to create its objects.
-            self.baseline = Some(BaselineCursor::Begin);
-            entry.touch(Row::Baseline);
+            self.log.baseline.set(entry, Some(BaselineCursor::Begin));
         }
     }
 
     /// Starts or restarts a baseline. In a small cluster it finishes within the same entry.
     pub(crate) fn baseline_begin(&mut self, entry: &mut Entry) {
         if self.describes_changes() {
-            self.baseline = Some(BaselineCursor::Begin);
+            self.log.baseline.set(entry, Some(BaselineCursor::Begin));
             self.baseline_continue(entry);
         }
     }
@@ -82,10 +83,10 @@ impl State {
         let first = self.next_index(entry);
         let bytes = entry.pending_bytes();
         while entry.pending_bytes().saturating_sub(bytes) < limits::BASELINE_BYTES
-            && let Some(cursor) = self.baseline.take()
+            && let Some(cursor) = self.log.baseline.as_ref().cloned()
         {
-            self.baseline = self.baseline_step(entry, cursor);
-            entry.touch(Row::Baseline);
+            let next = self.baseline_step(entry, cursor);
+            self.log.baseline.set(entry, next);
         }
         self.recorded_since(entry, first)
     }
@@ -116,12 +117,12 @@ impl State {
                 (ObjectKind::User, self.describe_ended_grant(entry, from).map(EndedGrant))
             }
             Server(from) => {
-                let mut ids = self.servers.range(from..).map(|(id, _)| *id);
+                let mut ids = self.servers.rows.range(from..).map(|(id, _)| *id);
                 ids.next().inspect(|id| self.describe_server(entry, *id));
                 (ObjectKind::Server, ids.next().map(Server))
             }
             Tool(server, name) => {
-                let mut tools = self.tools_from(server, &name);
+                let mut tools = self.tools.starting_at(server, &name);
                 tools.next().inspect(|tool| self.describe_tool(entry, tool));
                 (ObjectKind::Tool, tools.next().map(|tool| Tool(tool.server, tool.name.clone())))
             }
@@ -156,7 +157,7 @@ impl State {
 
     /// Describes the first unrevoked grant from `from` on. Returns the next one.
     fn describe_grant(&self, entry: &mut Entry, from: GrantId) -> Option<GrantId> {
-        let all = self.grants.range(from..).map(|(_, grant)| grant);
+        let all = self.grants.rows.range(from..).map(|(_, grant)| grant);
         let mut all = all.filter(|grant| grant.revoked_at.is_none());
         let grant = all.next()?;
         let object = BaselineObject {
@@ -169,7 +170,7 @@ impl State {
     }
 
     pub(crate) fn baseline_sso_rules(&self, entry: &mut Entry) {
-        if let Some(rules) = self.sign_in_rules() {
+        if let Some(rules) = self.sso_rules.get() {
             let digest = Sha256::digest(&rules.text).into();
             let fields = describe::digest(Some(&digest));
             let object = BaselineObject::setting(ObjectKind::SsoRules, "rules");
@@ -200,7 +201,7 @@ impl State {
     /// grant.
     fn describe_ended_grant(&self, entry: &mut Entry, from: GrantId) -> Option<GrantId> {
         let all = self.directory.grants.range(from..);
-        let ended = all.filter(|(id, _)| self.is_revoked(id));
+        let ended = all.filter(|(id, _)| self.grants.is_revoked(id));
         let mut ended = ended.filter_map(|(id, it)| Some((*id, &it.label, it.user?)));
         let (id, label, user) = ended.next()?;
         let fields = describe::single("owner_id", user.to_string());
@@ -211,7 +212,7 @@ impl State {
 
     /// Describes the role of the first user from `from` on. Returns the next such user.
     fn describe_role(&self, entry: &mut Entry, from: &str) -> Option<String> {
-        let mut all = self.tools.staff.range(String::from(from)..).map(|(_, staff)| staff);
+        let mut all = self.roles.rows.range(String::from(from)..).map(|(_, staff)| staff);
         let staff = all.next()?;
         let object = BaselineObject {
             kind: ObjectKind::Role.name(),
@@ -224,11 +225,11 @@ impl State {
 
     /// Describes the first trusted issuer from `from` on. Returns the next one.
     fn describe_issuer(&self, entry: &mut Entry, from: &str) -> Option<String> {
-        let mut all = self.issuers().skip_while(|issuer| *issuer.name < *from);
+        let mut all = self.issuers.iter().skip_while(|issuer| *issuer.name < *from);
         let issuer = all.next()?;
         let name = &*issuer.name;
         let (text, digest) = issuer.text();
-        let fields = self.issuer_fields(name);
+        let fields = self.issuers.fields(name);
         let object = BaselineObject::named(ObjectKind::Issuer, name);
         self.describe(entry, object, issuer.revision, &fields);
         self.record_text(entry, "issuer", &digest, &text);
@@ -248,19 +249,19 @@ impl State {
     }
 
     fn describe_server(&self, entry: &mut Entry, id: ServerId) {
-        let Some(server) = self.server(&id) else {
+        let Some(server) = self.servers.get(&id) else {
             return;
         };
         let target = &*text::server(&id);
         let name = &*server.name;
-        let fields = self.server_fields(&id);
+        let fields = self.servers.fields(&id);
         let object = BaselineObject { kind: ObjectKind::Server.name(), target, name };
         self.describe(entry, object, server.revision, &fields);
-        let pinning = describe::pinning(self.inventory(id).on_change);
+        let pinning = describe::pinning(self.tools.inventory(id).on_change);
         let object = BaselineObject { kind: ObjectKind::Pinning.name(), target, name };
         self.describe(entry, object, 0, &pinning);
-        if self.connector(&id).is_some() {
-            let fields = self.connector_fields(&id);
+        if self.connectors.get(&id).is_some() {
+            let fields = self.connectors.fields(&id);
             let object = BaselineObject { kind: ObjectKind::OAuth.name(), target, name };
             self.describe(entry, object, 0, &fields);
         }
@@ -276,7 +277,7 @@ impl State {
             name: &tool.name,
         };
         self.describe(entry, object, 0, &fields);
-        for definition in self.accepted_of(tool) {
+        for definition in self.tools.accepted_of(tool) {
             if let Some(text) = &definition.text {
                 self.record_text(entry, "tool", &definition.hash, text);
             }
@@ -291,23 +292,24 @@ impl State {
         from: &str,
         oldest: u64,
     ) -> Option<BaselineCursor> {
-        let mut policies = self.policies.range(String::from(from)..);
+        let mut policies = self.policies.rows.range(String::from(from)..);
         let (name, policy) = policies.next()?;
         let past = policy.past.iter();
         let mut past = past.filter(|past| name != from || past.revision >= oldest);
-        let former = past.find_map(|past| Some((past, self.former_text(name, past.revision)?)));
+        let former = past
+            .find_map(|past| Some((past, self.policy_history.former_text(name, past.revision)?)));
         if let Some((past, text)) = former {
             self.record_text(entry, "policy", &past.digest.0, text);
             let next = past.revision.saturating_add(1);
             return Some(BaselineCursor::Policy(name.clone(), next));
         }
-        let fields = self.policy_fields(name);
+        let fields = self.policies.fields(name);
         let object = BaselineObject::named(ObjectKind::Policy, name);
         self.describe(entry, object, policy.revision, &fields);
         self.record_text(entry, "policy", &policy.digest.0, &policy.text);
-        if let Some(shadow) = self.shadow(name) {
+        if let Some(shadow) = self.shadows.get(name) {
             let object = BaselineObject::named(ObjectKind::Shadow, name);
-            self.describe(entry, object, 0, &self.shadow_fields(name));
+            self.describe(entry, object, 0, &self.shadows.fields(name));
             self.record_text(entry, "policy", &shadow.digest.0, &shadow.text);
         }
         let (next, _) = policies.next()?;

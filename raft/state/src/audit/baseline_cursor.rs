@@ -4,8 +4,10 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::{GrantId, Label, LockId, ServerId, SetHolder, UserId, ValueHash};
-use crate::rows::TeamRow;
+use crate::command::{
+    GrantId, GuardrailScope, Label, LockId, PolicyMark, ServerId, SetHolder, TeamObject, UserId,
+    ValueHash,
+};
 
 pub(crate) const FIRST_SERVER: ServerId = ServerId([0; 16]);
 
@@ -28,4 +30,21 @@ pub(crate) enum BaselineCursor {
     Suspension(String),
     Issuer(String),
     Team(TeamRow),
+}
+
+/// A position among the rows about teams. It is stored: append variants, never reorder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum TeamRow {
+    Team(String),
+    Object(TeamObject),
+    Guardrails(GuardrailScope),
+    /// A user's further roles.
+    Roles(String),
+    /// The namespace for a team of this name.
+    Namespace(String),
+    FormerMarks(PolicyMark),
+}
+
+impl TeamRow {
+    pub(crate) const FIRST: Self = Self::Team(String::new());
 }

@@ -13,7 +13,7 @@ use tollbook_audit::{Record, hex, text_chunks};
 use super::entry::Entry;
 use super::text;
 use crate::command::FurtherRole;
-use crate::command::{GrantId, JoinTokenId, Micros, OnChange, PAYLOADS, ServerId};
+use crate::command::{GrantId, Micros, OnChange, PAYLOADS, ServerId};
 use crate::rows::VaultRow;
 use crate::{State, windows};
 
@@ -104,10 +104,10 @@ impl State {
     }
 
     pub(crate) fn grant_fields(&self, id: &GrantId) -> DescribedFields {
-        let Some(grant) = self.grant(id) else {
+        let Some(grant) = self.grants.get(id) else {
             return DescribedFields::new();
         };
-        let server_name = self.server(&grant.server).map(|server| server.name.clone());
+        let server_name = self.servers.get(&grant.server).map(|server| server.name.clone());
         let server = (grant.server != ServerId::ALL).then(|| text::server(&grant.server));
         let parent = if grant.is_part() { self.parent_of(id) } else { None };
         let parent = parent.map(|parent| text::grant(&parent.id));
@@ -124,11 +124,11 @@ impl State {
             ("status", status.into()),
             ("parent", parent.unwrap_or_default()),
         ]);
-        fields.extend(self.binding_fields(id));
+        fields.extend(self.senders.binding_fields(id));
         let issuer = self.token_holder(grant).issuer();
         fields.extend(issuer.map(|name| ("issuer", name.into())));
         fields.extend(grant.isolation().map(|origin| ("isolated", origin.recorded().into())));
-        let user = self.grant_history(id).and_then(|history| history.user);
+        let user = self.directory.grant_history(id).and_then(|history| history.user);
         fields.extend(user.map(|user| ("owner_id", user.to_string())));
         if let Some(access) = grant.requested() {
             fields.push(("reason", access.reason.clone()));
@@ -152,41 +152,6 @@ impl State {
             self.user_id_field(user),
             ("further_roles", further.join(", ")),
         ])
-    }
-
-    pub(crate) fn policy_fields(&self, name: &str) -> DescribedFields {
-        digest(self.policy(name).map(|policy| &policy.digest.0))
-    }
-
-    pub(crate) fn connector_fields(&self, server: &ServerId) -> DescribedFields {
-        self.connector(server).map_or_else(DescribedFields::new, |connector| {
-            let accounts = if connector.each_owner { "per_user" } else { "shared" };
-            Vec::from([
-                ("url", redact::url(&connector.url)),
-                ("accounts", accounts.into()),
-                ("settings", redact::oauth_settings(&connector.settings)),
-            ])
-        })
-    }
-
-    pub(crate) fn join_token_fields(&self, id: &JoinTokenId) -> DescribedFields {
-        let Some(token) = self.join_tokens.get(id) else {
-            return DescribedFields::new();
-        };
-        let mut fields = single("expires", time(Some(token.expires)));
-        if let Some(joined) = &token.joined {
-            fields.extend([
-                ("node", joined.node.to_string()),
-                ("node_name", joined.name.clone()),
-                ("verifier_key", joined.verifier_key.clone()),
-                ("refusals", token.refusals.to_string()),
-            ]);
-        }
-        fields
-    }
-
-    pub(crate) fn two_person_fields(&self) -> DescribedFields {
-        single("mode", self.two_person().name())
     }
 
     /// Records a whole text under its digest, in as many consecutive records as it needs.

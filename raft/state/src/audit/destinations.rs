@@ -15,7 +15,8 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::command::{DeliveryPosition, DestinationSettings, ExportCommand};
 use crate::effects::{Bound, CommandResult};
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{Rows, row, table};
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The result of a command that had nothing to change.
@@ -40,32 +41,85 @@ impl Destination {
     }
 }
 
-impl State {
+/// The destinations, by name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DestinationTable {
+    rows: Rows<row::Destination>,
+}
+
+table! {
+    Destination: String => Destination, in destinations.rows;
+    key: b"U" + raw_key;
+    codec: value(|destination| destination.name.clone());
+    kind: Destination;
+    archive: Private(|_| None);
+}
+
+impl DestinationTable {
     /// All destinations, ordered by name.
-    pub fn destinations(&self) -> impl Iterator<Item = &Destination> {
-        self.destinations.values()
+    pub fn iter(&self) -> impl Iterator<Item = &Destination> {
+        self.rows.values()
     }
 
     /// A destination by name.
     #[must_use]
-    pub fn destination(&self, name: &str) -> Option<&Destination> {
-        self.destinations.get(name)
+    pub fn get(&self, name: &str) -> Option<&Destination> {
+        self.rows.get(name)
     }
 
     /// The export that needs the oldest record.
     #[must_use]
     pub fn slowest_export(&self) -> Option<&Destination> {
-        let exports = self.destinations();
+        let exports = self.iter();
         let exports = exports.filter(|one| one.settings.kind.is_export());
         exports.min_by_key(|one| one.position.oldest_needed)
     }
 
     /// Whether a destination uses the shared credential of this name.
-    pub(crate) fn is_destination_credential(&self, name: &str) -> bool {
-        let mut all = self.destinations();
+    pub(crate) fn use_credential(&self, name: &str) -> bool {
+        let mut all = self.iter();
         all.any(|one| one.settings.credential.as_deref() == Some(name))
     }
 
+    /// Moves every export past the records below `before`. Returns the exports that skipped
+    /// records.
+    pub(crate) fn skip_exports_to(&mut self, entry: &mut Entry, before: u64) -> Vec<String> {
+        let mut skipped = Vec::new();
+        let is_behind = |destination: &Destination| {
+            destination.settings.kind.is_export() && destination.position.oldest_needed < before
+        };
+        self.rows.change_where(entry, is_behind, |Destination { name, position, .. }| {
+            position.oldest_needed = before;
+            position.next = position.next.max(before);
+            skipped.push(name.clone());
+        });
+        skipped
+    }
+
+    pub(crate) fn fields(&self, name: &str) -> DescribedFields {
+        let Some(Destination { settings, position, .. }) = self.get(name) else {
+            return DescribedFields::new();
+        };
+        let text = |text: &Option<String>| text.clone().unwrap_or_default();
+        let url = |url: &Option<String>| url.as_deref().map(redact::url).unwrap_or_default();
+        let events: Vec<&str> = settings.events.iter().map(|one| one.name()).collect();
+        let ca = settings.ca.as_ref().map(|pem| hex(&Sha256::digest(pem)));
+        let next = settings.kind.is_export().then(|| position.next.to_string());
+        Vec::from([
+            ("type", settings.kind.name().into()),
+            ("url", url(&settings.url)),
+            ("format", settings.format.map_or("", |one| one.name()).into()),
+            ("credential", text(&settings.credential)),
+            ("ca_sha256", text(&ca)),
+            ("events", events.join(", ")),
+            ("console_url", url(&settings.console_url)),
+            ("key", text(&settings.key)),
+            ("next_record", text(&next)),
+        ])
+    }
+}
+
+impl State {
     pub(crate) fn export_command(
         &mut self,
         entry: &mut Entry,
@@ -73,13 +127,13 @@ impl State {
     ) -> CommandResult {
         let (Ok(result) | Err(result)) = match command {
             ExportCommand::DestinationPut { actor, name, settings, skips_existing } => {
-                self.destination_put(entry, &actor, name, settings, skips_existing)
+                self.destination_put(entry, &actor, &name, settings, skips_existing)
             }
             ExportCommand::DestinationRemove { actor, name } => {
                 self.destination_remove(entry, &actor, &name)
             }
             ExportCommand::Delivered { name, revision, position } => {
-                self.delivered(entry, name, revision, position)
+                self.advance_delivery(entry, name, revision, position)
             }
             ExportCommand::RetentionPut { actor, retention_us } => {
                 self.retention_put(entry, &actor, retention_us)
@@ -102,7 +156,7 @@ impl State {
         &mut self,
         entry: &mut Entry,
         actor: &str,
-        name: String,
+        name: &str,
         settings: DestinationSettings,
         skips_existing: bool,
     ) -> CommandStepResult {
@@ -112,7 +166,7 @@ impl State {
         within("destination", bytes, limits::DESTINATION_BYTES)?;
         let revision = self.next_index(entry);
         let kind = settings.kind;
-        let position = match self.destination(&name) {
+        let position = match self.destinations.get(name) {
             Some(old) if old.settings == settings => return Ok(UNCHANGED),
             Some(old)
                 if old.settings.kind.is_export() != kind.is_export()
@@ -127,16 +181,14 @@ impl State {
             }
             None if !kind.is_export() => position_at(entry.t.0),
             None if skips_existing => position_at(revision),
-            None => position_at(self.pruned().map_or(0, |pruned| pruned.before)),
+            None => position_at(self.log.pruned().map_or(0, |pruned| pruned.before)),
         };
-        let old = self.destination_fields(&name);
-        let destination = Destination { name: name.clone(), revision, settings, position };
-        self.destinations.insert(name.clone(), destination);
-        let fields = (old, self.destination_fields(&name));
-        let event =
-            AdminEvent { actor, action: AdminAction::DestinationPut, target: &name, name: &name };
+        let old = self.destinations.fields(name);
+        let destination = Destination { name: name.into(), revision, settings, position };
+        self.destinations.rows.insert(entry, name.into(), destination);
+        let fields = (old, self.destinations.fields(name));
+        let event = AdminEvent { actor, action: AdminAction::DestinationPut, target: name, name };
         self.described_record(entry, event, &fields);
-        entry.touch(Row::Destination(name));
         Ok(DONE)
     }
 
@@ -147,17 +199,16 @@ impl State {
         name: &str,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        let fields = (self.destination_fields(name), Vec::new());
-        let removed = self.destinations.remove(name);
+        let fields = (self.destinations.fields(name), Vec::new());
+        let removed = self.destinations.rows.remove(entry, name);
         removed.ok_or(CommandResult::NotFound)?;
-        entry.touch(Row::Destination(name.into()));
         let event =
             AdminEvent { actor, action: AdminAction::DestinationRemove, target: name, name };
         self.described_record(entry, event, &fields);
         Ok(DONE)
     }
 
-    fn delivered(
+    fn advance_delivery(
         &mut self,
         entry: &mut Entry,
         name: String,
@@ -165,9 +216,9 @@ impl State {
         position: DeliveryPosition,
     ) -> CommandStepResult {
         let size = self.next_index(entry);
-        let found = self.destinations.get_mut(&name);
+        let found = self.destinations.rows.get(&name);
         let found = found.filter(|one| one.revision == revision);
-        let destination = found.ok_or(CommandResult::NotFound)?;
+        let mut destination = found.ok_or(CommandResult::NotFound)?.clone();
         let is_export = destination.settings.kind.is_export();
         let end = if is_export { size } else { entry.t.0 };
         if position.next > end || position.oldest_needed > position.next {
@@ -180,46 +231,8 @@ impl State {
             next: position.next,
             oldest_needed: (position.oldest_needed).max(destination.position.oldest_needed),
         };
-        entry.touch(Row::Destination(name));
+        self.destinations.rows.insert(entry, name, destination);
         Ok(DONE)
-    }
-
-    /// Moves every export past the records below `before`. Returns the exports that skipped
-    /// records.
-    pub(crate) fn skip_exports_to(&mut self, entry: &mut Entry, before: u64) -> Vec<String> {
-        let mut skipped = Vec::new();
-        let is_behind = |destination: &Destination| {
-            destination.settings.kind.is_export() && destination.position.oldest_needed < before
-        };
-        self.destinations.change_where(is_behind, |Destination { name, position, .. }| {
-            position.oldest_needed = before;
-            position.next = position.next.max(before);
-            entry.touch(Row::Destination(name.clone()));
-            skipped.push(name.clone());
-        });
-        skipped
-    }
-
-    pub(crate) fn destination_fields(&self, name: &str) -> DescribedFields {
-        let Some(Destination { settings, position, .. }) = self.destination(name) else {
-            return DescribedFields::new();
-        };
-        let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let url = |url: &Option<String>| url.as_deref().map(redact::url).unwrap_or_default();
-        let events: Vec<&str> = settings.events.iter().map(|one| one.name()).collect();
-        let ca = settings.ca.as_ref().map(|pem| hex(&Sha256::digest(pem)));
-        let next = settings.kind.is_export().then(|| position.next.to_string());
-        Vec::from([
-            ("type", settings.kind.name().into()),
-            ("url", url(&settings.url)),
-            ("format", settings.format.map_or("", |one| one.name()).into()),
-            ("credential", text(&settings.credential)),
-            ("ca_sha256", text(&ca)),
-            ("events", events.join(", ")),
-            ("console_url", url(&settings.console_url)),
-            ("key", text(&settings.key)),
-            ("next_record", text(&next)),
-        ])
     }
 }
 

@@ -1,7 +1,6 @@
 //! Collects the audit records and other changes of one Raft entry, and packs the records into
 //! frames.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use tollbook_audit::{self as audit, Common, Frame, Head, Record, record};
@@ -12,7 +11,7 @@ use crate::command::{BatchId, CallId, GARBAGE_COLLECTION, Micros, PolicyDigest};
 use crate::effects::{
     CommandResult, ElementResult, PayloadWrite, Receipts, Rejection, TreeHead, Write,
 };
-use crate::rows::{Policy, Row};
+use crate::rows::{MarkedRows, Policy};
 use crate::topics::Changed;
 
 /// A Raft entry's position, proposer and timestamp.
@@ -33,7 +32,7 @@ pub(crate) struct Entry {
     pub(crate) meta: EntryMeta,
     pub(crate) t: Micros,
     /// Rows to write when the entry is done.
-    pub(crate) dirty: BTreeSet<Row>,
+    pub(crate) dirty: MarkedRows,
     /// The present command may have broken the terms of approval requests.
     pub(crate) may_outdate_requests: bool,
     pub(crate) has_admin_record: bool,
@@ -70,7 +69,7 @@ impl Entry {
         Self {
             meta,
             t,
-            dirty: BTreeSet::new(),
+            dirty: MarkedRows::default(),
             may_outdate_requests: false,
             has_admin_record: false,
             applies_files: false,
@@ -85,9 +84,9 @@ impl Entry {
         }
     }
 
-    /// Marks a row as changed.
-    pub(crate) fn touch(&mut self, row: Row) {
-        self.dirty.insert(row);
+    /// An entry that is never committed, for changes to a copy of the state or to a loading one.
+    pub(crate) fn uncommitted(t: Micros) -> Self {
+        Self::new(EntryMeta { term: 0, log_index: 0, node: 0, stamp: None }, t)
     }
 
     /// The size of the records that have no frame yet.
@@ -118,7 +117,7 @@ impl State {
         let index = self.next_index(entry);
         let call = call.map(text::call);
         let common = Common {
-            version: self.records(),
+            version: self.record_version(),
             call: call.as_deref(),
             t: entry.t,
             node: entry.meta.node,
@@ -133,7 +132,7 @@ impl State {
 
     /// The record format to write. Binaries from before `GARBAGE_COLLECTION` can read only version
     /// 1.
-    fn records(&self) -> record::RecordVersion {
+    fn record_version(&self) -> record::RecordVersion {
         if self.version() >= GARBAGE_COLLECTION {
             record::RecordVersion::Two
         } else {
@@ -159,7 +158,7 @@ impl State {
             entry.frames.extend(head.append(&meta, &records));
             return;
         }
-        let origin = self.origin.as_ref().expect("no record is made before the genesis record");
+        let origin = self.cluster.genesis().expect("no record is made before the genesis record");
         let (head, frames) = Head::begin(&origin.origin, &meta, &records);
         self.head = Some(head);
         entry.frames.extend(frames);
@@ -169,14 +168,14 @@ impl State {
     /// the previous checkpoint, and with two in one entry the first would never be signed.
     pub(crate) fn seal(&mut self, entry: &mut Entry) -> CommandResult {
         if entry.sealed.is_none() {
-            self.tell_digest(entry);
+            self.record_state_digest(entry);
         }
         self.close_frames(entry);
         let meta = self.frame_meta(entry);
         if entry.sealed.is_some() {
             return CommandResult::NothingToSeal;
         }
-        let version = self.records();
+        let version = self.record_version();
         let head = self.head.as_mut();
         let Some(done) = head.and_then(|head| head.seal(&meta, version, None)) else {
             return CommandResult::NothingToSeal;
@@ -193,7 +192,7 @@ impl State {
 
     /// Records the digest of the state before this entry, if there are unsigned records. A node
     /// whose state has diverged then computes a different root hash, which exposes it.
-    fn tell_digest(&self, entry: &mut Entry) {
+    fn record_state_digest(&self, entry: &mut Entry) {
         let sealed = self.head.as_ref().map_or(0, Head::sealed_size);
         if let Some(digest) = self.written
             && self.next_index(entry) > sealed

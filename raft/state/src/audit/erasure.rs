@@ -17,15 +17,6 @@ use crate::effects::{CommandResult, Rejection};
 use crate::{State, limits};
 
 impl State {
-    /// All grants that a user has had, including parts, and revoked and deleted grants.
-    pub fn grants_of_user(&self, user: UserId) -> impl Iterator<Item = GrantId> {
-        let holder = SetHolder::User(user);
-        let all = (holder, GrantId([0; 12]))..=(holder, GrantId([u8::MAX; 12]));
-        let present = self.directory.by_holder.range(all.clone());
-        let theirs = present.chain(self.directory.deleted.range(all));
-        BTreeSet::from_iter(theirs.map(|(_, grant)| *grant)).into_iter()
-    }
-
     /// The days of these grants that have a key, or arguments that wait for approval.
     #[must_use]
     pub fn erasable(
@@ -34,9 +25,9 @@ impl State {
         period: &RangeInclusive<u32>,
     ) -> BTreeSet<(GrantId, u32)> {
         let all = grants.flat_map(|grant| {
-            let waiting = self.requests_of(grant).filter(|it| !it.parts.is_empty());
+            let waiting = self.requests.of_grant(grant).filter(|it| !it.parts.is_empty());
             let waiting = waiting.map(|request| day_of(request.asked));
-            self.days_with_keys(grant).chain(waiting).map(move |day| (grant, day))
+            self.day_keys.days_with_keys(grant).chain(waiting).map(move |day| (grant, day))
         });
         all.filter(|(_, day)| period.contains(day)).collect()
     }
@@ -44,9 +35,9 @@ impl State {
     /// The grants with keys whose user neither the state nor the audit log could name at the
     /// upgrade. No erasure by user reaches them.
     pub fn grants_of_unknown_users(&self) -> impl Iterator<Item = GrantId> {
-        let plain = self.day_keys.keys().map(|(grant, _)| grant);
-        let all: BTreeSet<_> = plain.chain(self.sealed_keys.grants.keys()).collect();
-        all.into_iter().copied().filter(|grant| self.grant_history(grant).is_none())
+        let plain = self.day_keys.plain.keys().map(|(grant, _)| grant);
+        let all: BTreeSet<_> = plain.chain(self.day_keys.sealed.keys()).collect();
+        all.into_iter().copied().filter(|grant| self.directory.grant_history(grant).is_none())
     }
 
     pub(crate) fn user_erase(
@@ -57,10 +48,10 @@ impl State {
         period: &RangeInclusive<u32>,
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        let keys = self.erasable(self.grants_of_user(id), period);
+        let keys = self.erasable(self.directory.grants_of_user(id), period);
         let holder = SetHolder::User(id);
-        let user = self.user(&id).ok_or(CommandResult::NotFound)?;
-        if keys.is_empty() && self.holder_key(holder).is_none() {
+        let user = self.directory.get(&id).ok_or(CommandResult::NotFound)?;
+        if keys.is_empty() && self.known.holder_key(holder).is_none() {
             return Err(CommandResult::NotFound);
         }
         within("day keys", keys.len(), limits::ERASED_KEYS)?;
@@ -90,7 +81,7 @@ impl State {
         let erased = self.recorded_since(entry, first);
         self.clear_sets(entry, actor, holder);
         // A recheck of calls that are under a legal hold needs the key.
-        let left = self.erasable(self.grants_of_user(id), &(0..=u32::MAX));
+        let left = self.erasable(self.directory.grants_of_user(id), &(0..=u32::MAX));
         if left.iter().all(|(grant, day)| self.hold_on(grant, *day).is_none()) {
             self.erase_value_key(entry, holder);
         }

@@ -12,13 +12,30 @@ use tollbook_audit::{ARCHIVE_ACTOR, Head, Record, hex, record};
 use super::entry::Entry;
 use super::text;
 use crate::apply_helpers::CommandStepResult;
+use crate::audit::table::AuditLogTables;
 use crate::cluster::genesis::too_large;
 use crate::command::{CUSTODY, Evicted, GrantId, Micros, Pruned, RELEASE_1_2, ServerId};
 use crate::effects::{CommandResult, Rejection};
-use crate::rows::{CensusProgress, Row};
+use crate::rows::CensusProgress;
 use crate::{State, limits};
 
 pub(crate) const DAY_US: u64 = 86_400_000_000;
+
+impl AuditLogTables {
+    /// How far nodes may have evicted the audit log.
+    #[must_use]
+    pub fn evicted(&self) -> Option<&Evicted> {
+        self.evicted.as_ref()
+    }
+
+    /// The first record that every node must have on its disk: earlier ones are pruned or evicted.
+    #[must_use]
+    pub fn local_boundary(&self) -> Option<&Pruned> {
+        let evicted = self.evicted.as_ref().map(|evicted| &evicted.boundary);
+        let both = self.pruned.iter().chain(evicted);
+        both.max_by_key(|boundary| boundary.before)
+    }
+}
 
 impl State {
     /// Deletes a day key (crypto-shredding), so that the arguments of the grant's calls on that day
@@ -36,11 +53,12 @@ impl State {
         if self.hold_on(&grant, day).is_some() {
             return Rejection::Held.into();
         }
-        let had_key = self.erase_day_key(entry, grant, day);
+        let had_key = self.day_keys.erase(entry, grant, day);
         if !self.erase_requests(entry, grant, day) && !had_key {
             return CommandResult::NotFound;
         }
-        entry.touch(Row::DayKey(grant, day));
+        // Every release has written the row of the plaintext key, even if there was none.
+        self.day_keys.plain.write_again(entry, (grant, day));
         let grant = text::grant(&grant);
         let record = Record::Erase(record::EraseRecord {
             actor,
@@ -51,7 +69,7 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    pub(crate) fn access(
+    pub(crate) fn record_access(
         &self,
         entry: &mut Entry,
         actor: &str,
@@ -81,7 +99,7 @@ impl State {
         let Some(named) = self.servers.get(&server) else {
             return CommandResult::NotFound;
         };
-        let before = self.manifests.get(&server);
+        let before = self.servers.manifests.get(&server);
         if before == Some(&hash) {
             let revision = 1;
             let changed = false;
@@ -99,8 +117,7 @@ impl State {
             tool: None,
         });
         let first = self.write(entry, None, &record);
-        self.manifests.insert(server, hash);
-        entry.touch(Row::Manifest(server));
+        self.servers.set_manifest(entry, server, hash);
         CommandResult::Recorded { first, count: 1 }
     }
 
@@ -109,14 +126,16 @@ impl State {
     /// more records meanwhile.
     pub(crate) fn census(&mut self, entry: &mut Entry) -> CommandResult {
         let first = self.next_index(entry);
-        let upto = self.census.and_then(|census| census.upto);
+        let upto = self.record_counts.census.and_then(|census| census.upto);
         let after = upto.map_or(ops::Bound::Unbounded, ops::Bound::Excluded);
         // Members of an earlier version read on until they have a whole batch.
         let most = if self.version() >= RELEASE_1_2 { limits::CENSUS_READS } else { usize::MAX };
         let mut untold = Vec::new();
         let mut upto = None;
-        for (read, (grant, gs)) in (1..).zip(self.gs.range((after, ops::Bound::Unbounded))) {
-            if self.counted.get(grant) != Some(gs) {
+        for (read, (grant, gs)) in
+            (1..).zip(self.record_counts.gs.range((after, ops::Bound::Unbounded)))
+        {
+            if self.record_counts.counted.get(grant) != Some(gs) {
                 untold.push((*grant, *gs));
             }
             if untold.len() == limits::CENSUS_GRANTS || read == most {
@@ -127,11 +146,9 @@ impl State {
         self.write_census(entry, &untold);
         let today = day_of(entry.t);
         let day = today.saturating_sub(u32::from(upto.is_some()));
-        self.census = Some(CensusProgress { day, upto });
-        entry.touch(Row::Census);
+        self.record_counts.census.set(entry, Some(CensusProgress { day, upto }));
         for (grant, gs) in untold {
-            self.counted.insert(grant, gs);
-            entry.touch(Row::Counted(grant));
+            self.record_counts.counted.insert(entry, grant, gs);
         }
         self.recorded_since(entry, first)
     }
@@ -143,10 +160,11 @@ impl State {
         }
         let first = self.next_index(entry);
         let grants: BTreeSet<&GrantId> = grants.iter().collect();
-        let counted = grants.iter().filter_map(|id| Some((**id, *self.gs.get(*id)?)));
+        let counted = grants.iter().filter_map(|id| Some((**id, *self.record_counts.gs.get(*id)?)));
         self.write_census(entry, &counted.collect::<Vec<_>>());
         // A deleted grant may have had records, so only existing grants are reported as unused.
-        let is_unused = |id: &GrantId| self.grants.contains_key(id) && !self.gs.contains_key(id);
+        let is_unused =
+            |id: &GrantId| self.grants.contains(id) && !self.record_counts.gs.contains_key(id);
         let unused = grants.into_iter().copied().filter(is_unused);
         self.write_unused(entry, &unused.collect::<Vec<_>>());
         self.recorded_since(entry, first)
@@ -184,7 +202,7 @@ impl State {
         if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
             return CommandResult::Rejected(rejection);
         }
-        let former = self.pruned.as_ref().map_or(0, |pruned| pruned.before);
+        let former = self.log.pruned.as_ref().map_or(0, |pruned| pruned.before);
         let sealed = self.head.as_ref().map_or(0, Head::sealed_size);
         let is_next = former < pruned.before && pruned.before <= sealed;
         if !is_next || !is_edge(pruned.before, &pruned.edge) {
@@ -199,8 +217,7 @@ impl State {
             objects: &objects,
         });
         let first = self.write(entry, None, &record);
-        self.pruned = Some(pruned);
-        entry.touch(Row::Pruned);
+        self.log.pruned.set(entry, Some(pruned));
         self.baseline_begin(entry);
         CommandResult::Recorded { first, count: 1 }
     }
@@ -215,7 +232,7 @@ impl State {
     ) -> CommandResult {
         let result = self.prune(entry, actor, pruned);
         if matches!(result, CommandResult::Recorded { .. }) {
-            self.sweep_day_keys(entry, since);
+            self.day_keys.start_sweep(entry, since);
         }
         result
     }
@@ -229,11 +246,11 @@ impl State {
         previous: Option<[u8; 32]>,
         evicted: Evicted,
     ) -> CommandStepResult {
-        let former = self.local_boundary().map_or(0, |boundary| boundary.before);
+        let former = self.log.local_boundary().map_or(0, |boundary| boundary.before);
         let sealed = self.head.as_ref().map_or(0, Head::sealed_size);
         let before = evicted.boundary.before;
         let is_next = former < before && before <= sealed;
-        let extends = previous == self.evicted.as_ref().map(|evicted| evicted.catalog);
+        let extends = previous == self.log.evicted.as_ref().map(|evicted| evicted.catalog);
         if !is_next || !extends || !is_edge(before, &evicted.boundary.edge) {
             return Err(CommandResult::Stale);
         }
@@ -243,38 +260,17 @@ impl State {
             objects: &hex(&self.objects_digest()),
         });
         let first = self.write(entry, None, &record);
-        self.evicted = Some(evicted);
-        entry.touch(Row::Evicted);
+        self.log.evicted.set(entry, Some(evicted));
         self.baseline_begin(entry);
         Ok(CommandResult::Recorded { first, count: 1 })
-    }
-
-    /// How far nodes may have evicted the audit log.
-    #[must_use]
-    pub const fn evicted(&self) -> Option<&Evicted> {
-        self.evicted.as_ref()
-    }
-
-    /// The first record that every node must have on its disk: earlier ones are pruned or evicted.
-    #[must_use]
-    pub fn local_boundary(&self) -> Option<&Pruned> {
-        let evicted = self.evicted.as_ref().map(|evicted| &evicted.boundary);
-        let both = self.pruned.iter().chain(evicted);
-        both.max_by_key(|boundary| boundary.before)
     }
 
     /// Whether a new day has begun since the last census or, before the first one, since genesis.
     #[must_use]
     pub fn census_is_due(&self) -> bool {
-        let begun = self.origin.as_ref().map(|origin| day_of(origin.created));
-        let last = self.census.map(|census| census.day).or(begun);
+        let begun = self.cluster.genesis().map(|origin| day_of(origin.created));
+        let last = self.record_counts.census.map(|census| census.day).or(begun);
         last.is_some_and(|last| last < day_of(self.meta.now))
-    }
-
-    /// The hash of a server's most recent tool list.
-    #[must_use]
-    pub fn manifest(&self, server: &ServerId) -> Option<&[u8; 32]> {
-        self.manifests.get(server)
     }
 }
 

@@ -38,7 +38,7 @@ use crate::effects::{
 };
 use crate::planted::{self, Bug};
 use crate::rows::tools::ApprovalRequest;
-use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Row, Server};
+use crate::rows::{Grant, OpenCall, Policy, QuotaReservation, Server};
 use crate::{State, limits};
 
 /// The `source` of the `deny_auth` record for a grant that became invalid between evaluation and
@@ -129,7 +129,7 @@ impl State {
             server_revision: intent.server_revision,
             policy: intent.policy,
         };
-        if let Err(why) = self.live(entry, &intent.grant) {
+        if let Err(why) = self.check_grant_active(entry, &intent.grant) {
             return self.deny_auth(entry, &intent.grant, why);
         }
         if under.is_some_and(|under| !self.is_signed_in(under, &intent.grant, entry.t)) {
@@ -138,7 +138,7 @@ impl State {
         if let Err(why) = self.check_caller(parts.issuer.as_deref(), &intent.grant, entry.t) {
             return self.deny_auth(entry, &intent.grant, why);
         }
-        let Some(mut parties) = self.parties(&revisions) else {
+        let Some(mut parties) = self.grant_and_policy_if_current(&revisions) else {
             return CommandResult::Stale;
         };
         let values = parts.values.as_deref();
@@ -148,7 +148,7 @@ impl State {
         {
             return CommandResult::Stale;
         }
-        if let Err(rejection) = self.check(intent).and_then(|()| check_fields(parts)) {
+        if let Err(rejection) = self.check_intent(intent).and_then(|()| check_fields(parts)) {
             return CommandResult::Rejected(rejection);
         }
         if !is_evaluated_under(&self.stack_of(parties.grant), parts.stack.as_deref()) {
@@ -156,9 +156,10 @@ impl State {
         }
         if !parts.auto_locks.is_empty() {
             self.lock_for_tools(entry, parts);
-            parties = self.parties(&revisions).expect("a lock changes no revision");
+            parties =
+                self.grant_and_policy_if_current(&revisions).expect("a lock changes no revision");
         }
-        let round = self.round(asked);
+        let round = self.rounds.resumed_by(asked);
         let kept = round.map_or_else(Vec::new, |round| round.held.clone());
         let mut tally = PendingCharges::new(self, parties.grant, entry.t, kept);
         let evaluated = match self.evaluate_all(parties, &mut tally, parts, controls) {
@@ -178,7 +179,7 @@ impl State {
             return self.full(bound);
         }
         let added = tally.into_added().collect();
-        self.charge(entry, added);
+        self.counters.charge(entry, added);
         for own in controls {
             self.add_seen(entry, &intent.grant, &own.labels, 1);
         }
@@ -188,7 +189,7 @@ impl State {
         self.record_admission(entry, by, parts, evaluated)
     }
 
-    pub(crate) fn list(
+    pub(crate) fn record_list(
         &mut self,
         entry: &mut Entry,
         list: &List,
@@ -201,15 +202,17 @@ impl State {
             server_revision: list.server_revision,
             policy: list.policy,
         };
-        let live = self.live(entry, &list.grant);
+        let live = self.check_grant_active(entry, &list.grant);
         if let Err(why) = live.and_then(|()| self.check_caller(proof, &list.grant, entry.t)) {
             return self.deny_auth(entry, &list.grant, why);
         }
-        let Some(policy) = self.parties(&revisions).map(|parties| parties.policy) else {
+        let Some(policy) =
+            self.grant_and_policy_if_current(&revisions).map(|parties| parties.policy)
+        else {
             return CommandResult::Stale;
         };
         let policy = policy.map(PolicyName::of);
-        let gs = self.next_gs(entry, &list.grant);
+        let gs = self.record_counts.next_gs(entry, &list.grant);
         let record = Record::List(audit::record::ListRecord {
             gs,
             grant: &text::grant(&list.grant),
@@ -227,7 +230,7 @@ impl State {
 
     /// Records counts of rejected requests. A grant that does not exist has no record sequence
     /// number (`gs`), so its count goes into a `deny_auth` record and is not lost.
-    pub(crate) fn refused(
+    pub(crate) fn record_rejections(
         &mut self,
         entry: &mut Entry,
         refused: &RejectionCounts,
@@ -238,8 +241,8 @@ impl State {
         }
         let first = self.next_index(entry);
         for (grant, reason, count) in refused.grants.iter().filter(|row| row.2 > 0) {
-            if self.grants.contains_key(grant) {
-                let gs = self.next_gs(entry, grant);
+            if self.grants.contains(grant) {
+                let gs = self.record_counts.next_gs(entry, grant);
                 let grant = &text::grant(grant);
                 let record =
                     audit::record::RefusedRecord { gs, grant, reason, count: *count, denied: None };
@@ -273,7 +276,7 @@ impl State {
     }
 
     /// Step 1: checks that the grant is active. Uses the replicated time, so all replicas agree.
-    fn live(&self, entry: &Entry, id: &GrantId) -> Result<(), Unauthorised> {
+    fn check_grant_active(&self, entry: &Entry, id: &GrantId) -> Result<(), Unauthorised> {
         let grant = self.grants.get(id).ok_or(Unauthorised::Unknown)?;
         if grant.revoked_at.is_some() && !planted::is(Bug::DropRevocation) {
             return Err(Unauthorised::Revoked);
@@ -291,7 +294,7 @@ impl State {
     }
 
     /// Step 2: looks up the grant and its policy. Returns `None` if any revision has changed.
-    fn parties(&self, decided: &Revisions) -> Option<GrantAndPolicy<'_>> {
+    fn grant_and_policy_if_current(&self, decided: &Revisions) -> Option<GrantAndPolicy<'_>> {
         let grant = self.grants.get(&decided.grant)?;
         let server = self.servers.get(&decided.server)?;
         let policy = grant.policy.as_deref().and_then(|name| self.policies.get(name));
@@ -303,14 +306,14 @@ impl State {
     }
 
     /// Rejects an intent that no correct proposer sends, before anything is evaluated or charged.
-    fn check(&self, intent: &Intent) -> Result<(), Rejection> {
+    fn check_intent(&self, intent: &Intent) -> Result<(), Rejection> {
         if intent.elements.is_empty() {
             return Err(Rejection::Empty);
         }
         too_large("elements", intent.elements.len(), limits::ELEMENTS)?;
         for (at, element) in intent.elements.iter().enumerate() {
-            let used =
-                self.open.contains_key(&element.call) || self.settled.contains_key(&element.call);
+            let used = self.calls.open.contains_key(&element.call)
+                || self.calls.settled.contains_key(&element.call);
             if used || intent.elements.iter().take(at).any(|earlier| earlier.call == element.call) {
                 return Err(Rejection::DuplicateCall);
             }
@@ -335,7 +338,9 @@ impl State {
         calls: usize,
         tally: &PendingCharges<'_>,
     ) -> Option<Bound> {
-        if self.open_count_of(grant).saturating_add(calls) > self.limit(Bound::OpenPerGrant).max {
+        if self.calls.open_count_of(grant).saturating_add(calls)
+            > self.limit(Bound::OpenPerGrant).max
+        {
             Some(Bound::OpenPerGrant)
         } else if !self.has_room(Bound::Open, calls) {
             Some(Bound::Open)
@@ -365,21 +370,28 @@ impl State {
             if let Some(id) = request
                 && !planted::is(Bug::KeepApproval)
             {
-                self.request_use(entry, id, element.call, recorded.parts.continuation.as_deref());
+                self.requests.assign_to_call(
+                    entry,
+                    &id,
+                    element.call,
+                    recorded.parts.continuation.as_deref(),
+                );
             }
             self.charge_large_payload(entry, recorded.parts, element.call);
             let call = element.call;
             let t = entry.t;
-            self.open_insert(OpenCall {
-                call,
-                grant: intent.grant,
-                node: by.node,
-                boot: by.boot,
-                admitted: t,
-                index,
-                held: kept.into_iter().chain(new).collect(),
-            });
-            entry.touch(Row::Open(call));
+            self.calls.insert_open(
+                entry,
+                OpenCall {
+                    call,
+                    grant: intent.grant,
+                    node: by.node,
+                    boot: by.boot,
+                    admitted: t,
+                    index,
+                    held: kept.into_iter().chain(new).collect(),
+                },
+            );
             calls.push(AdmittedCall { call, t, index, frame: [0; 32] });
         }
         if !recorded.parts.facts.is_empty() {
@@ -426,7 +438,7 @@ impl State {
             }
             let DenialDetails { by, rule, pointer, reason, message, request, hint } = ruling;
             let named = request.as_ref().map(|request| (request.id.clone(), request.until));
-            if let Some(new) = request.filter(|request| self.request(&request.id).is_none()) {
+            if let Some(new) = request.filter(|request| self.requests.get(&request.id).is_none()) {
                 self.request_add(entry, *new);
             }
             let t = entry.t;
@@ -465,8 +477,8 @@ impl State {
         let dropped = &Captured::Missing(NotCaptured::OverBudget);
         let payload = payload.map(|(_, captured)| if is_over_budget { dropped } else { captured });
         let payload = payload.map(|captured| self.place_payload(entry, captured));
-        let resumes = self.round(asked).map(|round| text::call(&round.call));
-        let gs = self.next_gs(entry, &intent.grant);
+        let resumes = self.rounds.resumed_by(asked).map(|round| text::call(&round.call));
+        let gs = self.record_counts.next_gs(entry, &intent.grant);
         let grant = self.grants.get(&intent.grant).expect("admission found it");
         let server = self.servers.get(&intent.server).expect("admission found it");
         let stack = self.stack_of(grant);
@@ -475,7 +487,7 @@ impl State {
         let guardrails = stack.guardrails.iter().zip(&digests);
         let guardrails = Vec::from_iter(guardrails.map(|(it, digest)| (&*it.name, &**digest)));
         let shadow = shadows.iter().find_map(|(of, it)| (*of == element.call).then_some(*it));
-        let shadowed = shadow.and_then(|_| self.evaluated_shadow(&stack));
+        let shadowed = shadow.and_then(|_| self.shadows.evaluated_for(&stack));
         let (keys, unnamed) = argument_keys(element);
         let mut digits = String::new();
         let commitments = commitment_texts(element, &mut digits);
@@ -485,7 +497,7 @@ impl State {
         let rpc_id = text::hex_option(element.rpc_id.as_ref());
         let sign_in = parts.under.map(|under| text::sign_in(&under.id));
         let checks = parts.sender.as_ref().and_then(|sender| sender.checks());
-        let task_of = self.task_of(parts, element.call).map(|task| text::call(&task.call));
+        let task_of = self.tasks.of_call(parts, element.call).map(|task| text::call(&task.call));
         let facts = parts.facts_of(element.call).map(|it| FactTexts::new(it, &verdict, entry.t));
         let facts = facts.as_ref().map(FactTexts::lists);
         let record = Record::Intent(IntentRecord {
@@ -586,18 +598,10 @@ impl State {
         grant: Option<&GrantId>,
         count: u64,
     ) {
-        let grant = grant.filter(|grant| self.grants.contains_key(grant)).map(text::grant);
+        let grant = grant.filter(|grant| self.grants.contains(grant)).map(text::grant);
         let grant = grant.as_deref();
         let record = audit::record::DenyAuth { source, reason, grant, count, workload: None };
         self.write(entry, None, &Record::DenyAuth(record));
-    }
-
-    /// Increments and returns `gs`, the gapless sequence number of the grant's audit records.
-    pub(crate) fn next_gs(&mut self, entry: &mut Entry, grant: &GrantId) -> u64 {
-        entry.touch(Row::Gs(*grant));
-        let gs = self.gs.get_or_default(*grant);
-        *gs = gs.saturating_add(1);
-        *gs
     }
 }
 

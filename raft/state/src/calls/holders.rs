@@ -9,8 +9,9 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::command::{CallerKey, Micros, StateHolder};
 use crate::effects::Bound;
-use crate::rows::Row;
-use crate::table::{KeyTable, StateTable};
+use crate::rows::encoding::postcard_key;
+use crate::rows::{Rows, row, table};
+use crate::table::KeyTable;
 use crate::times::micros;
 use crate::{State, limits};
 
@@ -23,10 +24,19 @@ pub(crate) struct HolderRow {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct HolderTable {
-    by_caller: StateTable<CallerKey, HolderRow>,
+pub struct HolderTable {
+    by_caller: Rows<row::Holder>,
     /// Rows leave only in this order. [`State::remembers_callers_since`] depends on that.
     by_age: KeyTable<(Micros, CallerKey)>,
+}
+
+table! {
+    Holder: CallerKey => HolderRow, in holders.by_caller;
+    key: b":\x01" + postcard_key;
+    codec: value(|row| row.key);
+    kind: Call;
+    archive: Elsewhere;
+    insert: |state, entry, _, row| state.holders.insert(entry, row);
 }
 
 impl HolderTable {
@@ -38,24 +48,18 @@ impl HolderTable {
         self.by_caller.get(key)
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        self.by_caller.keys().copied().map(Row::Holder)
-    }
-
-    pub(crate) fn insert(&mut self, row: HolderRow) -> Row {
+    fn insert(&mut self, entry: &mut Entry, row: HolderRow) {
         let key = row.key;
         let written = row.written;
-        if let Some(former) = self.by_caller.insert(key, row) {
+        if let Some(former) = self.by_caller.insert(entry, key, row) {
             self.by_age.remove(&(former.written, key));
         }
         self.by_age.insert((written, key));
-        Row::Holder(key)
     }
 
     fn remove_oldest(&mut self, entry: &mut Entry) {
         if let Some((_, key)) = self.by_age.pop_first() {
-            self.by_caller.remove(&key);
-            entry.touch(Row::Holder(key));
+            self.by_caller.remove(entry, &key);
         }
     }
 
@@ -64,6 +68,12 @@ impl HolderTable {
         if self.by_age.first().is_some_and(|(written, _)| is_expired(*written, entry.t)) {
             self.remove_oldest(entry);
         }
+    }
+
+    /// What has served a caller's last tool call, and when that was stored.
+    #[must_use]
+    pub fn holder_of(&self, key: &CallerKey) -> Option<(&StateHolder, Micros)> {
+        self.get(key).map(|row| (&row.holder, row.written))
     }
 }
 
@@ -80,18 +90,11 @@ impl State {
     ) -> CommandStepResult {
         let bytes = holder.sealed_session.as_ref().map_or(0, String::len);
         within("session", bytes, limits::SEALED_SESSION_BYTES)?;
-        let row = self.holders.insert(HolderRow { key, holder, written: entry.t });
-        entry.touch(row);
+        self.holders.insert(entry, HolderRow { key, holder, written: entry.t });
         if self.holders.len() > self.limit(Bound::StateHolders).max {
             self.holders.remove_oldest(entry);
         }
         Ok(DONE)
-    }
-
-    /// What has served a caller's last tool call, and when that was stored.
-    #[must_use]
-    pub fn state_holder(&self, key: &CallerKey) -> Option<(&StateHolder, Micros)> {
-        self.holders.get(key).map(|row| (&row.holder, row.written))
     }
 
     /// Whether every holder that was stored since this time is still there.

@@ -9,7 +9,8 @@ use crate::audit::entry::Entry;
 use crate::command::{
     CallContext, CallId, GrantId, HookFact, HookFactKind, HookKey, Micros, SetHolder,
 };
-use crate::rows::Row;
+use crate::rows::encoding::postcard_key;
+use crate::rows::{Rows, row, table};
 use crate::table::{KeyTable, StateTable};
 use crate::times::micros;
 use crate::{State, limits};
@@ -24,12 +25,21 @@ pub(crate) struct StoredHookFact {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct HookFacts {
-    facts: StateTable<HookKey, StoredHookFact>,
+pub struct HookFacts {
+    facts: Rows<row::Hook>,
     /// The facts of each kind, oldest first. No queue is empty.
     queues: BTreeMap<HookFactKind, KeyTable<(Micros, HookKey)>>,
     /// The same for each holder. These are short.
     of_holders: StateTable<(SetHolder, HookFactKind), BTreeSet<(Micros, HookKey)>>,
+}
+
+table! {
+    Hook: HookKey => StoredHookFact, in hooks.facts;
+    key: b">\x01" + postcard_key;
+    codec: value(|stored| stored.key);
+    kind: Call;
+    archive: Elsewhere;
+    insert: |state, entry, _, stored| state.hooks.insert(entry, stored);
 }
 
 impl HookFacts {
@@ -42,21 +52,16 @@ impl HookFacts {
         self.queues.values().map(KeyTable::len).max().unwrap_or(0)
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        self.facts.keys().map(|key| Row::Hook((*key).into()))
-    }
-
-    pub(crate) fn insert(&mut self, stored: StoredHookFact) -> Row {
+    fn insert(&mut self, entry: &mut Entry, stored: StoredHookFact) {
         let key = stored.key;
         let place = (stored.since, key);
         self.queues.entry(key.kind).or_default().insert(place);
         self.of_holders.get_or_default((key.holder, key.kind)).insert(place);
-        self.facts.insert(key, stored);
-        Row::Hook(key.into())
+        self.facts.insert(entry, key, stored);
     }
 
     fn remove(&mut self, entry: &mut Entry, key: HookKey) {
-        let Some(stored) = self.facts.remove(&key) else {
+        let Some(stored) = self.facts.remove(entry, &key) else {
             return;
         };
         let place = (stored.since, key);
@@ -67,7 +72,6 @@ impl HookFacts {
         if own.is_empty() {
             self.of_holders.remove(&(key.holder, key.kind));
         }
-        entry.touch(Row::Hook(key.into()));
     }
 
     /// Stores or removes a fact. A holder at its limit loses its own oldest fact, so that one
@@ -95,7 +99,7 @@ impl HookFacts {
             self.remove(entry, oldest);
         }
         let since = entry.t;
-        entry.touch(self.insert(StoredHookFact { key, fact, since }));
+        self.insert(entry, StoredHookFact { key, fact, since });
         Ok(DONE)
     }
 
@@ -112,15 +116,15 @@ impl HookFacts {
             self.remove(entry, key);
         }
     }
+
+    /// A fact from an earlier hook request.
+    #[must_use]
+    pub fn fact(&self, key: &HookKey) -> Option<&HookFact> {
+        self.get(key).map(|stored| &stored.fact)
+    }
 }
 
 impl State {
-    /// A fact from an earlier hook request.
-    #[must_use]
-    pub fn hook_fact(&self, key: &HookKey) -> Option<&HookFact> {
-        self.hooks.get(key).map(|stored| &stored.fact)
-    }
-
     /// The call under this key and when it was allowed, if it can still get a late outcome.
     #[must_use]
     pub fn unreported_call(&self, key: &HookKey) -> Option<(CallId, Micros)> {
@@ -128,7 +132,7 @@ impl State {
         let HookFact::Call(call, _) = stored.fact else {
             return None;
         };
-        self.settled.contains_key(&call).then_some((call, stored.since))
+        self.calls.settled.contains_key(&call).then_some((call, stored.since))
     }
 
     /// The conversation that a hook of the same user has announced for this MCP call.
@@ -141,8 +145,12 @@ impl State {
         if self.hooks.facts.is_empty() {
             return None;
         }
-        let key = HookKey::new(HookFactKind::Conversation, self.holder_of(grant)?, id.as_bytes());
-        match self.hook_fact(&key)? {
+        let key = HookKey::new(
+            HookFactKind::Conversation,
+            self.directory.holder_of(grant)?,
+            id.as_bytes(),
+        );
+        match self.hooks.fact(&key)? {
             HookFact::Conversation(conversation) => Some(conversation),
             HookFact::Workspace { .. } | HookFact::Call(..) => None,
         }

@@ -15,12 +15,12 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
-use crate::codec::CodecError;
+use crate::codec::{CodecError, decode, encode};
 use crate::command::{Account, AdmissionControls, GrantId, Label, Micros};
-use crate::dispatch::tools::ToolTables;
 use crate::effects::{ApprovalFailure, Bound, CommandResult, Rejection};
-use crate::rows::tools::ToolRow;
-use crate::rows::{Grant, OpenCall, Row};
+use crate::rows::encoding::postcard_key;
+use crate::rows::{Grant, OpenCall, Rows, row, table};
+use crate::table::KeyTable;
 use crate::users::names::{USER_KEYS, keyed};
 use crate::{GATEWAY_ACTOR, State, limits};
 
@@ -77,15 +77,36 @@ fn newest(sums: &[HourlyLabelCounter<'_>]) -> Option<u64> {
     sums.iter().map(|sum| sum.hour).max()
 }
 
-impl ToolTables {
-    pub(crate) fn insert_sums(&mut self, row: (Account, Box<[u8]>)) -> Result<ToolRow, CodecError> {
-        let (account, packed) = row;
-        let hour = newest(&unpack(&packed)?).ok_or(CodecError::Malformed)?;
-        self.sums_by_hour.insert((hour, account.clone()));
-        self.sums.insert(account.clone(), packed);
-        Ok(ToolRow::Sums(account))
-    }
+/// The label counters of each user.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LabelCounterTable {
+    /// They stay encoded, because there are many and most numbers are small.
+    pub(crate) sums: Rows<row::LabelCounters>,
+    /// By each account's latest hour.
+    sums_by_hour: KeyTable<(u64, Account)>,
+}
 
+table! {
+    LabelCounters: Account => Box<[u8]>, in labels.sums;
+    key: b"B\x01" + postcard_key;
+    codec: custom(|account, packed| encode(&(account, packed)), decode_row);
+    kind: Sums;
+    archive: WriteOnce;
+    insert: |state, entry, account, packed| {
+        let hour = unpack(&packed).ok().and_then(|sums| newest(&sums));
+        state.labels.sums_by_hour.extend(hour.map(|hour| (hour, account.clone())));
+        state.labels.sums.insert(entry, account, packed);
+    };
+}
+
+/// Rejects a row without a valid counter, which garbage collection would never find.
+fn decode_row(bytes: &[u8]) -> Result<(Account, Box<[u8]>), CodecError> {
+    let (account, packed): (Account, Box<[u8]>) = decode(bytes)?;
+    newest(&unpack(&packed)?).ok_or(CodecError::Malformed)?;
+    Ok((account, packed))
+}
+
+impl LabelCounterTable {
     fn sums_of(&self, account: &Account) -> Vec<HourlyLabelCounter<'_>> {
         let packed = self.sums.get(account);
         packed.and_then(|packed| unpack(packed).ok()).unwrap_or_default()
@@ -129,28 +150,48 @@ impl ToolTables {
             self.sums_by_hour.remove(&(before.unwrap_or(0), account.clone()));
             self.sums_by_hour.extend(after.map(|hour| (hour, account.clone())));
         }
-        match (packed, self.sums.get_mut(&account)) {
-            (Some(packed), Some(stored)) => *stored = packed,
-            (Some(packed), None) => drop(self.sums.insert(account.clone(), packed)),
-            (None, _) => drop(self.sums.remove(&account)),
+        if let Some(packed) = packed {
+            self.sums.insert(entry, account, packed);
+        } else {
+            self.sums.remove(entry, &account);
+            // Every release has written this deletion, even if there was no row.
+            self.sums.write_again(entry, account);
         }
-        entry.touch(Row::Tools(ToolRow::Sums(account)));
     }
-}
 
-impl State {
     /// The bytes that a user has received under each label, as of `now`.
     #[must_use]
-    pub fn label_totals(&self, account: &Account, now: Micros) -> Vec<(&str, u64)> {
-        let sums = self.tools.sums_of(account).into_iter();
+    pub fn totals(&self, account: &Account, now: Micros) -> Vec<(&str, u64)> {
+        let sums = self.sums_of(account).into_iter();
         sums.map(|sum| (sum.label, sum.total(hour_of(now))))
             .filter(|(_, total)| *total > 0)
             .collect()
     }
 
+    /// The label counters of all users in their stored encoding, for a restore.
+    pub fn stored(&self) -> impl Iterator<Item = (&Account, &[u8])> {
+        self.sums.iter().map(|(account, packed)| (account, &**packed))
+    }
+
+    /// The most labels that one user has.
+    pub(crate) fn highest_count(&self) -> usize {
+        self.stored().map(|(_, packed)| in_place::count(packed)).max().unwrap_or(0)
+    }
+
+    /// Removes the label counters of users whose counted hours have all expired.
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        let now = hour_of(entry.t);
+        let past = self.sums_by_hour.due(|(hour, _)| hours_between(*hour, now) == HOURS);
+        for (_, account) in past.take(limits::FORGET_ROWS).cloned().collect::<Vec<_>>() {
+            self.change_sums(entry, account, Vec::new(), |_| {});
+        }
+    }
+}
+
+impl State {
     /// The bytes that a user has received under one label, as of the replicated time.
     pub(crate) fn label_total(&self, account: &Account, label: &str) -> u64 {
-        let packed = self.tools.sums.get(account);
+        let packed = self.labels.sums.get(account);
         packed.map_or(0, |packed| in_place::total(packed, label, hour_of(self.now())))
     }
 
@@ -158,20 +199,10 @@ impl State {
     #[must_use]
     pub fn account_named(&self, name: &str) -> Option<Account> {
         let owned = self.grants_of_owner(name).next();
-        let by_id = || self.grant(&GrantId(name.as_bytes().try_into().ok()?));
+        let by_id = || self.grants.get(&GrantId(name.as_bytes().try_into().ok()?));
         let ownerless =
-            self.grant_by_label(name).or_else(by_id).filter(|grant| grant.owner.is_none());
+            self.grants.by_label(name).or_else(by_id).filter(|grant| grant.owner.is_none());
         owned.or(ownerless).map(|grant| self.account_of(grant))
-    }
-
-    /// The label counters of all users in their stored encoding, for a restore.
-    pub fn stored_sums(&self) -> impl Iterator<Item = (&Account, &[u8])> {
-        self.tools.sums.iter().map(|(account, packed)| (account, &**packed))
-    }
-
-    /// The most labels that one user has.
-    pub(crate) fn highest_label_count(&self) -> usize {
-        self.stored_sums().map(|(_, packed)| in_place::count(packed)).max().unwrap_or(0)
     }
 
     /// The system limit that these calls' labels would exceed, if any. Only admission is limited:
@@ -184,7 +215,7 @@ impl State {
         let mut labels = controls.iter().flat_map(|of| &of.labels).peekable();
         labels.peek()?;
         let account = self.account_of(grant);
-        let stored = self.tools.sums.get(&account);
+        let stored = self.labels.sums.get(&account);
         let count = stored.map_or(0, |packed| in_place::count(packed));
         let most = self.limit(Bound::OwnerLabels).max;
         if count < most && !self.is_full(Bound::OwnersWithSums) {
@@ -194,7 +225,7 @@ impl State {
         if !labels.any(is_new) {
             return None;
         }
-        let seen = self.label_totals(&account, self.now());
+        let seen = self.labels.totals(&account, self.now());
         if seen.is_empty() && self.is_full(Bound::OwnersWithSums) {
             return Some(Bound::OwnersWithSums);
         }
@@ -219,13 +250,13 @@ impl State {
         let since = self.next_index(entry);
         let hour = hour_of(entry.t);
         let account = self.account_of(grant);
-        let packed = self.tools.sums.get_mut(&account);
+        let packed = self.labels.sums.get_mut(entry, &account);
         if packed.is_some_and(|packed| in_place::add(packed, labels, hour, bytes).is_some()) {
-            return entry.touch(Row::Tools(ToolRow::Sums(account)));
+            return;
         }
         let fresh =
             labels.iter().map(|label| HourlyLabelCounter { label, since, hour, bytes: Vec::new() });
-        self.tools.change_sums(entry, account, fresh.collect(), |sum| {
+        self.labels.change_sums(entry, account, fresh.collect(), |sum| {
             if labels.iter().any(|label| label == sum.label) {
                 sum.add(hour, bytes);
             }
@@ -242,7 +273,7 @@ impl State {
     ) -> CommandStepResult {
         let size = labels.iter().map(Label::len).sum();
         within("labels", size, limits::LABELS_BYTES)?;
-        self.grant(&grant).ok_or(CommandResult::NotFound)?;
+        self.grants.get(&grant).ok_or(CommandResult::NotFound)?;
         self.add_seen(entry, &grant, labels, bytes);
         let change = AdminChange {
             actor: GATEWAY_ACTOR,
@@ -267,7 +298,7 @@ impl State {
             return;
         }
         let account = self.account_of(grant);
-        self.tools.change_sums(entry, account, Vec::new(), |sum| {
+        self.labels.change_sums(entry, account, Vec::new(), |sum| {
             let has_it = sum.since <= open.index && labels.iter().any(|label| label == sum.label);
             let of_hour = sum.bytes.get_mut(hours_between(hour_of(open.admitted), sum.hour));
             if let Some(bytes) = of_hour
@@ -278,7 +309,7 @@ impl State {
         });
     }
 
-    pub(crate) fn review(
+    pub(crate) fn reset_label_counter(
         &mut self,
         entry: &mut Entry,
         actor: &str,
@@ -297,9 +328,9 @@ impl State {
                 return Err(CommandResult::NotFound);
             }
         };
-        let mut seen = self.label_totals(&account, entry.t).into_iter();
+        let mut seen = self.labels.totals(&account, entry.t).into_iter();
         let revision = seen.find(|(known, _)| *known == label).map_or(0, |(_, total)| total);
-        self.tools.change_sums(entry, account, Vec::new(), |sum| {
+        self.labels.change_sums(entry, account, Vec::new(), |sum| {
             if sum.label == label {
                 sum.bytes.clear();
             }
@@ -330,22 +361,13 @@ impl State {
     ) -> CommandStepResult {
         let sums = unpack(packed)
             .map_err(|error| CommandResult::Rejected(Rejection::Undecodable(error)))?;
-        self.tools.change_sums(entry, account.clone(), sums, |sum| sum.since = 0);
+        self.labels.change_sums(entry, account.clone(), sums, |sum| sum.since = 0);
         if self.version() >= USER_KEYS
             && let Some(key) = keyed(&account)
         {
-            self.tools.move_sums(entry, account, key);
+            self.labels.move_sums(entry, account, key);
         }
         Ok(DONE)
-    }
-
-    /// Removes the label counters of users whose counted hours have all expired.
-    pub(crate) fn forget_sums(&mut self, entry: &mut Entry) {
-        let now = hour_of(entry.t);
-        let past = self.tools.sums_by_hour.due(|(hour, _)| hours_between(*hour, now) == HOURS);
-        for (_, account) in past.take(limits::FORGET_ROWS).cloned().collect::<Vec<_>>() {
-            self.tools.change_sums(entry, account, Vec::new(), |_| {});
-        }
     }
 }
 

@@ -13,6 +13,7 @@ use super::admit::reservations;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::audit::payloads::check_payload;
 use crate::audit::text;
+use crate::calls::table::CallTables;
 use crate::command::CheckReport;
 use crate::command::{
     CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
@@ -20,7 +21,7 @@ use crate::command::{
 };
 use crate::effects::{Bound, CommandResult};
 use crate::planted::{self, Bug};
-use crate::rows::{OpenCall, QuotaReservation, Row, SettledCall};
+use crate::rows::{OpenCall, QuotaReservation, SettledCall};
 use crate::{State, limits};
 
 /// One outcome as it is recorded.
@@ -40,6 +41,20 @@ struct OutcomeToRecord<'a> {
     checks: Option<&'a CheckReport>,
 }
 
+impl CallTables {
+    /// Open calls in the order of their intent records.
+    fn open_where(&self, wanted: impl Fn(&OpenCall) -> bool) -> Vec<(u64, CallId)> {
+        let mut calls: Vec<_> = self
+            .open
+            .values()
+            .filter(|open| wanted(open))
+            .map(|open| (open.index, open.call))
+            .collect();
+        calls.sort_unstable();
+        calls
+    }
+}
+
 impl State {
     fn outcome(
         &mut self,
@@ -47,7 +62,7 @@ impl State {
         outcome: &Outcome,
         said: &OutcomeParts,
     ) -> CommandResult {
-        let Some(open) = self.open_remove(entry, &outcome.call) else {
+        let Some(open) = self.calls.remove_open(entry, &outcome.call) else {
             return self.late_outcome(entry, outcome, said);
         };
         // A request that the server rejects without processing it costs quota, but does not use up
@@ -57,7 +72,7 @@ impl State {
         // The approval of a call that waits for input stays with its round.
         let is_paused = may_have_run && said.asks.is_some() && self.version() >= RELEASE_1_2;
         if !is_paused {
-            self.request_settle(entry, &open, may_have_run);
+            self.requests.settle(entry, &open, may_have_run);
         }
         if !may_have_run {
             self.marks.remove_of_call(entry, open.call);
@@ -85,7 +100,7 @@ impl State {
         if awaited || planted::is(Bug::TwoOutcomes) {
             self.remember_settled(entry, open.call, open.grant);
         }
-        self.ending(entry, &ending(outcome, said, open.grant, &refunds))
+        self.record_outcome(entry, &ending(outcome, said, open.grant, &refunds))
     }
 
     /// Ends a call. If the server asked for more input, the call's reservations are retained for
@@ -102,7 +117,7 @@ impl State {
         if said.asks.is_none() && said.task.is_none() {
             return self.outcome(entry, outcome, said);
         }
-        let open = self.open.get(&outcome.call).cloned();
+        let open = self.calls.open.get(&outcome.call).cloned();
         let ended = self.outcome(entry, outcome, said);
         if let Some(open) = open
             && !is_refunded(outcome)
@@ -128,52 +143,46 @@ impl State {
         if matches!(outcome.status, Status::Unknown | Status::Detached) {
             return CommandResult::NotOpen;
         }
-        let Some(settled) = self.forget_settled(entry, &outcome.call) else {
+        let Some(settled) = self.calls.remove_settled(entry, &outcome.call) else {
             return CommandResult::NotOpen;
         };
         let late = OutcomeToRecord { late: true, ..ending(outcome, said, settled.grant, &[]) };
-        self.ending(entry, &late)
+        self.record_outcome(entry, &late)
     }
 
     /// Closes a bounded number of the calls that were admitted before `before`, oldest first.
     pub(crate) fn settle(&mut self, entry: &mut Entry, before: Micros) -> CommandResult {
-        let mut calls = self.open_where(|open| open.admitted < before);
+        let mut calls = self.calls.open_where(|open| open.admitted < before);
         let more = calls.len() > limits::SETTLE_CALLS;
         calls.truncate(limits::SETTLE_CALLS);
         let closed = u64::try_from(calls.len()).expect("a length fits 64 bits");
-        self.close(entry, calls, OutcomeCause::Settle);
+        self.close_as_unknown(entry, calls, OutcomeCause::Settle);
         CommandResult::Settled { closed, more }
     }
 
     /// Closes the calls that earlier boots of this node left open.
     pub(crate) fn close_earlier_boots(&mut self, entry: &mut Entry, by: BatchProposer) {
-        let calls = self.open_where(|open| open.node == by.node && open.boot != by.boot);
-        self.close(entry, calls, OutcomeCause::NodeStart);
+        let calls = self.calls.open_where(|open| open.node == by.node && open.boot != by.boot);
+        self.close_as_unknown(entry, calls, OutcomeCause::NodeStart);
     }
 
     /// Closes the calls that this boot still has open.
     pub(crate) fn close_boot(&mut self, entry: &mut Entry, by: BatchProposer) {
-        let calls = self.open_where(|open| open.node == by.node && open.boot == by.boot);
-        self.close(entry, calls, OutcomeCause::Shutdown);
+        let calls = self.calls.open_where(|open| open.node == by.node && open.boot == by.boot);
+        self.close_as_unknown(entry, calls, OutcomeCause::Shutdown);
     }
 
-    /// Open calls in the order of their intent records.
-    fn open_where(&self, wanted: impl Fn(&OpenCall) -> bool) -> Vec<(u64, CallId)> {
-        let mut calls: Vec<_> = self
-            .open
-            .values()
-            .filter(|open| wanted(open))
-            .map(|open| (open.index, open.call))
-            .collect();
-        calls.sort_unstable();
-        calls
-    }
-
-    fn close(&mut self, entry: &mut Entry, calls: Vec<(u64, CallId)>, cause: OutcomeCause) {
+    fn close_as_unknown(
+        &mut self,
+        entry: &mut Entry,
+        calls: Vec<(u64, CallId)>,
+        cause: OutcomeCause,
+    ) {
         let cause = cause.name();
         for (_, call) in calls {
-            let open = self.open_remove(entry, &call).expect("it was open when it was listed");
-            self.request_settle(entry, &open, true);
+            let open =
+                self.calls.remove_open(entry, &call).expect("it was open when it was listed");
+            self.requests.settle(entry, &open, true);
             self.remember_settled(entry, call, open.grant);
             let ending = OutcomeToRecord {
                 call,
@@ -190,12 +199,12 @@ impl State {
                 payload: None,
                 checks: None,
             };
-            self.ending(entry, &ending);
+            self.record_outcome(entry, &ending);
         }
     }
 
-    fn ending(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
-        let gs = self.next_gs(entry, &ending.grant);
+    fn record_outcome(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
+        let gs = self.record_counts.next_gs(entry, &ending.grant);
         let mut finds = Vec::new();
         let mut seen = SmallVec::<[_; 2]>::new();
         if let Some(of) = ending.inspected {
@@ -242,47 +251,13 @@ impl State {
         CommandResult::Recorded { first, count: 1 }
     }
 
-    pub(crate) fn open_insert(&mut self, open: OpenCall) {
-        let of = self.open_of.get_or_default(open.grant);
-        *of = of.saturating_add(1);
-        let before = self.open.insert(open.call, open);
-        assert!(before.is_none(), "call ids are unique among open calls");
-    }
-
-    fn open_remove(&mut self, entry: &mut Entry, call: &CallId) -> Option<OpenCall> {
-        let open = self.open.remove(call)?;
-        entry.touch(Row::Open(*call));
-        let of = self.open_of.get_mut(&open.grant).expect("an open call is counted");
-        *of = of.saturating_sub(1);
-        if *of == 0 {
-            self.open_of.remove(&open.grant);
-        }
-        Some(open)
-    }
-
     fn remember_settled(&mut self, entry: &mut Entry, call: CallId, grant: GrantId) {
-        if self.is_full(Bound::Settled)
-            && let Some((_, oldest)) = self.settled_order.pop_first()
-        {
-            self.settled.remove(&oldest);
-            entry.touch(Row::Settled(oldest));
+        if self.is_full(Bound::Settled) {
+            self.calls.evict_oldest_settled(entry);
         }
         let order = self.meta.settled;
         self.meta.settled = order.saturating_add(1);
-        self.settled_order.insert(order, call);
-        self.settled.insert(call, SettledCall { call, grant, order });
-        entry.touch(Row::Settled(call));
-    }
-
-    pub(crate) fn forget_settled(
-        &mut self,
-        entry: &mut Entry,
-        call: &CallId,
-    ) -> Option<SettledCall> {
-        let settled = self.settled.remove(call)?;
-        self.settled_order.remove(&settled.order);
-        entry.touch(Row::Settled(*call));
-        Some(settled)
+        self.calls.insert_settled(entry, SettledCall { call, grant, order });
     }
 }
 

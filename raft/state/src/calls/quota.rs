@@ -15,12 +15,14 @@ use crate::audit::describe;
 use crate::audit::entry::Entry;
 use crate::cluster::genesis::too_large;
 use crate::command::{
-    Account, Charge, Counter, CounterKey, Decision, GARBAGE_COLLECTION, LimitRow, Micros, Scope,
+    Account, Charge, Counter, CounterKey, Decision, GARBAGE_COLLECTION, GrantId, LimitRow, Micros,
+    Scope,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::planted::{self, Bug};
-use crate::rows::{Grant, QuotaReservation, Row};
-use crate::{Policy, StoredStack};
+use crate::rows::encoding::postcard_key;
+use crate::rows::{Grant, InlineRows, QuotaReservation, row, table};
+use crate::{Policy, StoredStack, codec};
 use crate::{State, limits, windows};
 
 /// The amounts that one intent would reserve, on top of the current counters.
@@ -146,7 +148,7 @@ impl<'a> PendingCharges<'a> {
         }
         let amount = amount.saturating_sub(paid);
         let added = self.added.get(&key).copied().unwrap_or_default();
-        let used = self.state.counters.get(&key).copied().unwrap_or_default();
+        let used = self.state.counters.rows.get(&key).copied().unwrap_or_default();
         let total = used.checked_add(added).and_then(|used| used.checked_add(amount));
         let max = if self.waived.contains(&charge.limit) { limits::AMOUNT_MAX } else { limit.max };
         if amount > max {
@@ -209,11 +211,102 @@ impl<'a> PendingCharges<'a> {
     /// Whether the state has room for the counters that charging this tally would create.
     pub(crate) fn has_room(&self) -> bool {
         let is_new = |(key, amount): &(&CounterKey, &u64)| {
-            **amount > 0 && !self.state.counters.contains_key(key)
+            **amount > 0 && !self.state.counters.rows.contains_key(key)
         };
         let has_room = |counters| self.state.has_room(Bound::Counters, counters);
         // The counters are looked up only near the limit.
         has_room(self.added.len()) || has_room(self.added.iter().filter(is_new).count())
+    }
+}
+
+/// The used amount of each quota counter.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CounterTable {
+    pub(crate) rows: InlineRows<row::Counter>,
+}
+
+table! {
+    Counter: CounterKey => u64, in counters.rows;
+    key: b"c" + |key, mut bytes| {
+        // The end comes first, so that the store has the oldest windows together.
+        bytes.extend_from_slice(&key.end.0.to_be_bytes());
+        bytes.push(codec::VERSION);
+        postcard_key(key, bytes)
+    };
+    codec: pair();
+    kind: Counter;
+    archive: WriteOnce;
+}
+
+impl CounterTable {
+    /// Adds a counter to that of another account.
+    pub(crate) fn move_to(&mut self, entry: &mut Entry, old: &CounterKey, account: &Account) {
+        let used = self.rows.remove(entry, old).unwrap_or_default();
+        let total =
+            self.rows.get_or_default(entry, CounterKey { account: account.clone(), ..old.clone() });
+        *total = total.saturating_add(used);
+    }
+
+    pub(crate) fn share(&mut self, from: &Self, key: &CounterKey) {
+        self.rows.share(&from.rows, key);
+    }
+
+    /// Adds a tally's reservations to the counters.
+    pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
+        for (key, amount) in added {
+            let used = self.rows.get_or_default(entry, key);
+            *used = used.checked_add(amount).expect("the tally kept it within `max`");
+        }
+    }
+
+    /// Removes a bounded number of counters whose window has ended. Nothing is charged to them any
+    /// more, and each open call stores the amounts that it would refund.
+    pub(crate) fn forget_expired(&mut self, entry: &mut Entry) {
+        self.remove_ended(entry, 0, limits::FORGET_COUNTERS);
+    }
+
+    /// Like `forget_counters`, but an hour after the window ends, as clusters before
+    /// `GARBAGE_COLLECTION` do.
+    pub(crate) fn forget_expired_after_an_hour(&mut self, entry: &mut Entry) {
+        self.remove_ended(entry, limits::COUNTER_KEEP_US, limits::PRUNE_COUNTERS);
+    }
+
+    fn remove_ended(&mut self, entry: &mut Entry, over_us: u64, most: usize) {
+        let over = self.rows.due(|key| key.end.0.saturating_add(over_us) <= entry.t.0);
+        for key in Vec::from_iter(over.take(most).cloned()) {
+            self.rows.remove(entry, &key);
+        }
+    }
+
+    /// The counters of current and recent windows with their used amounts, oldest window first.
+    pub fn iter(&self) -> impl Iterator<Item = (&CounterKey, u64)> {
+        self.rows.iter().map(|(key, used)| (key, *used))
+    }
+
+    /// The used amount of one counter.
+    #[must_use]
+    pub fn used(&self, key: &CounterKey) -> u64 {
+        self.rows.get(key).copied().unwrap_or_default()
+    }
+
+    /// Counters are ordered by their window and then by account, and there are few windows.
+    pub(crate) fn keys_of(&self, account: &Account) -> Vec<CounterKey> {
+        let last_account = Account::Ownerless(GrantId([u8::MAX; 12]));
+        let window_of = |key: &CounterKey| (key.end, key.start, key.window);
+        let mut found = Vec::new();
+        let mut next = self.rows.first_key_value().map(|(key, _)| key);
+        while let Some(first) = next {
+            let from = |account: &Account| {
+                let key =
+                    CounterKey { account: account.clone(), counter: SmolStr::default(), ..*first };
+                self.rows.range(key..).map(|(key, _)| key)
+            };
+            let is_own =
+                |key: &&CounterKey| window_of(key) == window_of(first) && key.account == *account;
+            found.extend(from(account).take_while(is_own).cloned());
+            next = from(&last_account).find(|key| window_of(key) != window_of(first));
+        }
+        found
     }
 }
 
@@ -230,7 +323,7 @@ impl State {
         grant: &'s Grant,
         now: Micros,
     ) -> impl Iterator<Item = (&'s LimitRow, u64)> {
-        self.counter_keys(grant, now).map(|(limit, key)| (limit, self.used(&key)))
+        self.counter_keys(grant, now).map(|(limit, key)| (limit, self.counters.used(&key)))
     }
 
     /// Each limit of a grant's own policy, with its counter at this time.
@@ -246,15 +339,6 @@ impl State {
         limits.map(move |(limit, policy, namespace)| (limit, tally.key(limit, policy, namespace)))
     }
 
-    /// Adds a tally's reservations to the counters.
-    pub(crate) fn charge(&mut self, entry: &mut Entry, added: Vec<(CounterKey, u64)>) {
-        for (key, amount) in added {
-            entry.touch(Row::Counter(key.clone()));
-            let used = self.counters.get_or_default(key);
-            *used = used.checked_add(amount).expect("the tally kept it within `max`");
-        }
-    }
-
     /// Refunds reservations to the windows that were charged, never below zero. A window whose
     /// counter has been deleted gets nothing. Returns the refunds to record.
     pub(crate) fn refund(
@@ -264,7 +348,7 @@ impl State {
     ) -> Vec<QuotaReservation> {
         let mut refunds = Vec::new();
         for hold in held {
-            let Some(used) = self.counters.get_mut(&hold.key) else {
+            let Some(used) = self.counters.rows.get_mut(entry, &hold.key) else {
                 // The window has expired and its counter is gone, but the refund is still recorded.
                 refunds.extend((self.version() >= GARBAGE_COLLECTION).then_some(hold));
                 continue;
@@ -274,7 +358,6 @@ impl State {
             if planted::is(Bug::RefundTwice) {
                 *used = used.saturating_sub(amount);
             }
-            entry.touch(Row::Counter(hold.key.clone()));
             refunds.push(QuotaReservation { key: hold.key, amount });
         }
         refunds
@@ -290,7 +373,7 @@ impl State {
         if let Err(rejection) = check(actor, &counters) {
             return CommandResult::Rejected(rejection);
         }
-        let new = |counter: &&Counter| !self.counters.contains_key(&counter.key);
+        let new = |counter: &&Counter| !self.counters.rows.contains_key(&counter.key);
         let new = counters.iter().filter(new).count();
         if !self.has_room(Bound::Counters, new) {
             return self.full(Bound::Counters);
@@ -298,41 +381,20 @@ impl State {
         let first = self.next_index(entry);
         let count = u64::try_from(counters.len()).unwrap_or(u64::MAX);
         let side = |count: usize| describe::single("counters", format!("{count}"));
-        let old = side(self.counters.len());
+        let old = side(self.counters.rows.len());
         let mut raised = 0_usize;
         for Counter { key, used } in counters {
-            entry.touch(Row::Counter(key.clone()));
-            let now = self.counters.get_or_default(key);
+            let now = self.counters.rows.get_or_default(entry, key);
             raised = raised.saturating_add(usize::from(used > *now));
             *now = used.max(*now);
         }
-        let mut fields = (old, side(self.counters.len()));
+        let mut fields = (old, side(self.counters.rows.len()));
         fields.1.push(("raised", format!("{raised}")));
         let name = format!("{count} counters");
         let event =
             AdminEvent { actor, action: AdminAction::CountersPut, target: "log", name: &name };
         self.described_record(entry, event, &fields);
         self.recorded_since(entry, first)
-    }
-
-    /// Removes a bounded number of counters whose window has ended. Nothing is charged to them any
-    /// more, and each open call stores the amounts that it would refund.
-    pub(crate) fn forget_counters(&mut self, entry: &mut Entry) {
-        self.remove_counters(entry, 0, limits::FORGET_COUNTERS);
-    }
-
-    /// Like `forget_counters`, but an hour after the window ends, as clusters before
-    /// `GARBAGE_COLLECTION` do.
-    pub(crate) fn prune_counters(&mut self, entry: &mut Entry) {
-        self.remove_counters(entry, limits::COUNTER_KEEP_US, limits::PRUNE_COUNTERS);
-    }
-
-    fn remove_counters(&mut self, entry: &mut Entry, over_us: u64, most: usize) {
-        let over = self.counters.due(|key| key.end.0.saturating_add(over_us) <= entry.t.0);
-        for key in Vec::from_iter(over.take(most).cloned()) {
-            self.counters.remove(&key);
-            entry.touch(Row::Counter(key));
-        }
     }
 }
 

@@ -9,16 +9,16 @@ use tollbook_audit::execution::OutcomeCause;
 
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::entry::Entry;
+use crate::rows::encoding::raw_key;
+use crate::table::InlineTable;
 
 use crate::command::{
     CallId, Element, GrantId, Handle, IntentParts, Micros, Outcome, OutcomeField, OutcomeParts,
     PolicyDigest, TaskOrigin, TaskReport,
 };
-use crate::dispatch::tools::ToolTables;
 use crate::effects::CommandResult;
-use crate::rows::OpenCall;
-use crate::rows::Row;
-use crate::rows::tools::{TaskPolicy, ToolRow};
+use crate::rows::tools::TaskPolicy;
+use crate::rows::{InlineRows, OpenCall, Rows, row, table};
 use crate::times::micros;
 use crate::{State, limits};
 
@@ -33,80 +33,102 @@ pub(crate) struct TaskCall {
     admitted: Micros,
 }
 
-impl ToolTables {
-    pub(crate) fn insert_task(&mut self, origin: TaskOrigin) -> ToolRow {
-        let grant = origin.grant;
-        let handle = origin.handle;
-        self.tasks.insert((grant, handle), origin);
-        ToolRow::Task(grant, handle)
+/// The handles that servers have issued, and what is known about the tasks among them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TaskTables {
+    /// Each handle with its insertion order.
+    pub(super) handles: InlineRows<row::Handle>,
+    /// Oldest first.
+    pub(super) handle_order: InlineTable<u64, (GrantId, Handle)>,
+    calls: Rows<row::TaskCall>,
+    origins: Rows<row::Task>,
+    policies: Rows<row::TaskPolicy>,
+}
+
+table! {
+    Handle: (GrantId, Handle) => u64, in tasks.handles;
+    key: b"h" + raw_key;
+    codec: pair();
+    kind: Call;
+    archive: Elsewhere;
+    insert: |state, entry, key, order| state.tasks.insert_handle(entry, key, order);
+}
+
+table! {
+    TaskCall: (GrantId, Handle) => TaskCall, in tasks.calls;
+    key: b"9" + raw_key;
+    codec: value(|task| (task.grant, task.handle));
+    kind: Call;
+    archive: Elsewhere;
+}
+
+table! {
+    Task: (GrantId, Handle) => TaskOrigin, in tasks.origins;
+    key: b"J" + raw_key;
+    codec: value(|origin| (origin.grant, origin.handle));
+    kind: Call;
+    archive: Elsewhere;
+}
+
+table! {
+    TaskPolicy: PolicyDigest => TaskPolicy, in tasks.policies;
+    key: b"K" + raw_key;
+    codec: value(|policy| policy.digest);
+    kind: Call;
+    archive: Elsewhere;
+}
+
+impl TaskTables {
+    pub(super) fn insert_handle(&mut self, entry: &mut Entry, key: (GrantId, Handle), order: u64) {
+        self.handles.insert(entry, key, order);
+        self.handle_order.insert(order, key);
     }
 
-    pub(crate) fn insert_task_policy(&mut self, policy: TaskPolicy) -> ToolRow {
-        let digest = policy.digest;
-        self.task_policies.insert(digest, policy);
-        ToolRow::TaskPolicy(digest)
+    /// Removes a handle, and what is stored about its task.
+    pub(super) fn remove_handle(&mut self, entry: &mut Entry, key: (GrantId, Handle)) {
+        if let Some(order) = self.handles.remove(entry, &key) {
+            self.handle_order.remove(&order);
+        }
+        self.calls.remove(entry, &key);
+        self.origins.remove(entry, &key);
     }
 
     /// Removes the oldest texts until there is room for one more.
     fn make_room_for_policy(&mut self, entry: &mut Entry) {
         loop {
-            let all = &self.task_policies;
+            let all = &self.policies;
             let bytes: usize = all.values().map(|policy| policy.text.len()).sum();
             let is_full = all.len() >= limits::POLICIES || bytes > limits::TASK_POLICIES_BYTES;
             let oldest = if is_full { all.values().min_by_key(|policy| policy.kept) } else { None };
             let Some(digest) = oldest.map(|policy| policy.digest) else {
                 return;
             };
-            self.task_policies.remove(&digest);
-            entry.touch(Row::Tools(ToolRow::TaskPolicy(digest)));
+            self.policies.remove(entry, &digest);
         }
     }
-}
 
-impl State {
     /// The tool and policy that started a task; `None` if that call had no filtering rules or
     /// labels.
     #[must_use]
-    pub fn task_origin(&self, grant: GrantId, handle: Handle) -> Option<&TaskOrigin> {
-        self.tools.tasks.get(&(grant, handle))
+    pub fn origin(&self, grant: GrantId, handle: Handle) -> Option<&TaskOrigin> {
+        self.origins.get(&(grant, handle))
     }
 
     /// The text of a policy under which tasks were started, unless it was evicted.
     #[must_use]
-    pub fn task_policy(&self, digest: &PolicyDigest) -> Option<&str> {
-        Some(&self.tools.task_policies.get(digest)?.text)
-    }
-
-    /// Gives a task to a grant, and stores the tool and policy that started it. That is one step,
-    /// so that the task's result is never delivered without that policy's response filters.
-    pub(crate) fn task_put(
-        &mut self,
-        entry: &mut Entry,
-        origin: TaskOrigin,
-        text: Option<String>,
-    ) -> CommandStepResult {
-        within("tool", origin.tool.as_ref().map_or(0, String::len), limits::TOOL_NAME_BYTES)?;
-        if self.task_policy(&origin.policy).is_none() {
-            let text = text.ok_or(CommandResult::Stale)?;
-            within("text", text.len(), limits::POLICY_BYTES)?;
-            self.tools.make_room_for_policy(entry);
-            let policy = TaskPolicy { digest: origin.policy, text, kept: entry.t };
-            entry.touch(Row::Tools(self.tools.insert_task_policy(policy)));
-        }
-        applied(self.handles_put(entry, origin.grant, [origin.handle].into()))?;
-        entry.touch(Row::Tools(self.tools.insert_task(origin)));
-        Ok(DONE)
+    pub fn policy_text(&self, digest: &PolicyDigest) -> Option<&str> {
+        Some(&self.policies.get(digest)?.text)
     }
 
     /// The task that a call is about.
-    pub(super) fn task_of(&self, parts: &IntentParts, call: CallId) -> Option<&TaskCall> {
-        self.task_calls.get(&(parts.asked.intent.grant, parts.context(call)?.task?))
+    pub(super) fn of_call(&self, parts: &IntentParts, call: CallId) -> Option<&TaskCall> {
+        self.calls.get(&(parts.asked.intent.grant, parts.context(call)?.task?))
     }
 
     /// The tool whose call started a task.
     #[must_use]
-    pub fn tool_of_task(&self, grant: GrantId, task: Handle) -> Option<&str> {
-        self.task_calls.get(&(grant, task))?.tool.as_deref()
+    pub fn tool_of(&self, grant: GrantId, task: Handle) -> Option<&str> {
+        self.calls.get(&(grant, task))?.tool.as_deref()
     }
 
     /// The tool that a lock is compared with. A lock on a tool also stops the requests about its
@@ -120,10 +142,33 @@ impl State {
             let task = if element.method == "tasks/cancel" {
                 None
             } else {
-                self.task_of(parts, element.call)
+                self.of_call(parts, element.call)
             };
             task?.tool.as_deref()
         })
+    }
+}
+
+impl State {
+    /// Gives a task to a grant, and stores the tool and policy that started it. That is one step,
+    /// so that the task's result is never delivered without that policy's response filters.
+    pub(crate) fn task_put(
+        &mut self,
+        entry: &mut Entry,
+        origin: TaskOrigin,
+        text: Option<String>,
+    ) -> CommandStepResult {
+        within("tool", origin.tool.as_ref().map_or(0, String::len), limits::TOOL_NAME_BYTES)?;
+        if self.tasks.policy_text(&origin.policy).is_none() {
+            let text = text.ok_or(CommandResult::Stale)?;
+            within("text", text.len(), limits::POLICY_BYTES)?;
+            self.tasks.make_room_for_policy(entry);
+            let policy = TaskPolicy { digest: origin.policy, text, kept: entry.t };
+            self.tasks.policies.insert(entry, policy.digest, policy);
+        }
+        applied(self.handles_put(entry, origin.grant, [origin.handle].into()))?;
+        self.tasks.origins.insert(entry, (origin.grant, origin.handle), origin);
+        Ok(DONE)
     }
 
     /// Remembers that `open` has started a task, or records a task's end as the late outcome of the
@@ -137,7 +182,7 @@ impl State {
     ) {
         let grant = open.grant;
         let handle = *handle;
-        match (report, self.task_calls.get(&(grant, handle))) {
+        match (report, self.tasks.calls.get(&(grant, handle))) {
             (TaskReport::Ended(status), Some(task)) => {
                 let outcome = Outcome {
                     call: task.call,
@@ -151,23 +196,13 @@ impl State {
                     OutcomeParts::new([OutcomeField::Cause(OutcomeCause::Task.name().into())]);
                 self.late_outcome(entry, &outcome, &said);
             }
-            (TaskReport::Started(tool), _) if self.owns_handle(&grant, &handle) => {
+            (TaskReport::Started(tool), _) if self.tasks.owns_handle(&grant, &handle) => {
                 let tool = tool.clone().filter(|it| it.len() <= limits::LOCKED_TOOL_BYTES);
                 let task =
                     TaskCall { grant, handle, call: open.call, tool, admitted: open.admitted };
-                self.task_calls.insert((grant, handle), task);
-                entry.touch(Row::TaskCall(grant, handle));
+                self.tasks.calls.insert(entry, (grant, handle), task);
             }
             (TaskReport::Ended(_), None) | (TaskReport::Started(_), _) => {}
-        }
-    }
-
-    pub(crate) fn forget_task(&mut self, entry: &mut Entry, grant: GrantId, handle: Handle) {
-        if self.task_calls.remove(&(grant, handle)).is_some() {
-            entry.touch(Row::TaskCall(grant, handle));
-        }
-        if self.tools.tasks.remove(&(grant, handle)).is_some() {
-            entry.touch(Row::Tools(ToolRow::Task(grant, handle)));
         }
     }
 }

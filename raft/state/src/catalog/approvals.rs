@@ -95,12 +95,12 @@ impl<'a> ChangeRules<'a> for ApprovalChange<'a> {
 pub(super) const TWO_PERSON: KindRules = KindRules {
     digest: Some(|state| {
         // Pending plans were hashed with these three in one part.
-        let rules = state.sign_in_rules().map(|rules| rules.revision);
-        Vec::from([encode(&(rules, state.two_person(), state.capture()))])
+        let rules = state.sso_rules.get().map(|rules| rules.revision);
+        Vec::from([encode(&(rules, state.changes.two_person_mode(), state.capture()))])
     }),
     baseline: BaselinePart::Whole(|state, entry| {
         let object = BaselineObject::setting(ObjectKind::TwoPerson, "log");
-        state.describe(entry, object, 0, &state.two_person_fields());
+        state.describe(entry, object, 0, &state.changes.two_person_fields());
     }),
     has_managed: None,
 };

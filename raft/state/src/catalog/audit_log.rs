@@ -73,12 +73,12 @@ impl<'a> ChangeRules<'a> for AuditLogChange<'a> {
 pub(super) const HOLD: KindRules = KindRules {
     digest: None,
     baseline: BaselinePart::Whole(|state, entry| {
-        for name in state.legal_holds.keys() {
+        for name in state.legal_holds.iter().map(|it| &it.name) {
             state.describe(
                 entry,
                 BaselineObject::named(ObjectKind::Hold, name),
                 0,
-                &state.hold_fields(name),
+                &state.legal_holds.fields(name),
             );
         }
     }),

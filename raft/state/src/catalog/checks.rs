@@ -17,7 +17,9 @@ use crate::teams::check::{TeamCheck, TeamCheckResult};
 impl<'a> ChangeRules<'a> for &'a CheckCommand {
     fn approval(&self, state: &State) -> ApprovalClass {
         match self {
-            CheckCommand::Put { .. } => WaitsFrom(Loosens).unless(state.narrows_check(self)),
+            CheckCommand::Put { .. } => {
+                WaitsFrom(Loosens).unless(state.checks.is_narrowed_by(self))
+            }
             // The calls that need it are then denied.
             CheckCommand::Remove { .. } => Immediate,
         }
@@ -46,17 +48,17 @@ impl<'a> ChangeRules<'a> for &'a CheckCommand {
 
 pub(super) const CHECK: KindRules = KindRules {
     digest: Some(|state| {
-        state.external_checks().map(|check| encode(&("check", check.revision))).collect()
+        state.checks.iter().map(|check| encode(&("check", check.revision))).collect()
     }),
     baseline: BaselinePart::Whole(|state, entry| {
-        for name in state.checks.keys() {
+        for name in state.checks.iter().map(|it| &it.name) {
             state.describe(
                 entry,
                 BaselineObject::named(ObjectKind::Check, name),
                 0,
-                &state.check_fields(name),
+                &state.checks.fields(name),
             );
         }
     }),
-    has_managed: Some(|state, name| state.external_check(name).is_some()),
+    has_managed: Some(|state, name| state.checks.get(name).is_some()),
 };

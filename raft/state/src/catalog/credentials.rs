@@ -22,7 +22,7 @@ impl<'a> ChangeRules<'a> for CredentialChange<'a> {
             Self::Put(put) => WaitsFrom(Everything).unless(is_by_owner(state, put)),
             // Without its credential, an export or a webhook would stop.
             Self::Remove { name, owner: None } => {
-                WaitsFrom(Everything).unless(!state.is_destination_credential(name))
+                WaitsFrom(Everything).unless(!state.destinations.use_credential(name))
             }
             Self::Remove { owner: Some(_), .. } => Immediate,
             Self::RecoveryKeyShown => WaitsFrom(Everything),

@@ -51,14 +51,14 @@ impl<'a> ChangeRules<'a> for DestinationChange<'a> {
 
 pub(super) const DESTINATION: KindRules = KindRules {
     digest: Some(|state| {
-        let all = state.destinations();
+        let all = state.destinations.iter();
         all.map(|destination| encode(&("destination", destination.revision))).collect()
     }),
     baseline: BaselinePart::Whole(|state, entry| {
-        for name in state.destinations.keys() {
+        for name in state.destinations.iter().map(|it| &it.name) {
             let object = BaselineObject::named(ObjectKind::Destination, name);
-            state.describe(entry, object, 0, &state.destination_fields(name));
+            state.describe(entry, object, 0, &state.destinations.fields(name));
         }
     }),
-    has_managed: Some(|state, name| state.destination(name).is_some()),
+    has_managed: Some(|state, name| state.destinations.get(name).is_some()),
 };

@@ -46,7 +46,7 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
                 WaitsFrom(Everything).unless(state.version() >= LOCKS && narrows(state, put))
             }
             Self::Rotate(rotate) => {
-                let grant = state.grant(&rotate.grant);
+                let grant = state.grants.get(&rotate.grant);
                 let is_own = grant.is_some_and(|grant| state.holds_grant(&rotate.actor, grant));
                 WaitsFrom(Everything).unless(is_own)
             }
@@ -116,7 +116,7 @@ impl<'a> ChangeRules<'a> for GrantChange<'a> {
 pub(super) const GRANT: KindRules = KindRules {
     digest: Some(digest),
     baseline: BaselinePart::Paged(|_| Some(BaselineCursor::Grant(GrantId([0; 12])))),
-    has_managed: Some(|state, name| state.grant_by_label(name).is_some()),
+    has_managed: Some(|state, name| state.grants.by_label(name).is_some()),
 };
 
 /// The servers and the binding of a grant. A baseline describes each part as a grant.
@@ -125,7 +125,7 @@ pub(super) const ENDPOINT: KindRules =
 
 /// Whether `put` changes a grant only by an earlier expiry, or by taking its policy away.
 fn narrows(state: &State, put: &GrantPut) -> bool {
-    state.grant(&put.grant).is_some_and(|old| {
+    state.grants.get(&put.grant).is_some_and(|old| {
         is_same_grant(old, put)
             && old.not_before == put.not_before
             && (put.policy.is_none() || put.policy == old.policy)
@@ -142,7 +142,7 @@ fn is_same_grant(old: &Grant, put: &GrantPut) -> bool {
 }
 
 fn check_put(team: &mut TeamCheck<'_>, put: &GrantPut) -> TeamCheckResult {
-    let old = team.state.grant(&put.grant);
+    let old = team.state.grants.get(&put.grant);
     let new_policy =
         if old.is_none_or(|old| old.policy != put.policy) { put.policy.as_ref() } else { None };
     new_policy.map_or(Ok(()), |name| team.policy(name))?;
@@ -167,7 +167,7 @@ fn check_put(team: &mut TeamCheck<'_>, put: &GrantPut) -> TeamCheckResult {
 }
 
 fn digest(state: &State) -> DigestParts {
-    let grants = state.grants_after("").filter(|grant| !grant.is_of_sign_ins());
+    let grants = state.grants.after_label("").filter(|grant| !grant.is_of_sign_ins());
     let grants = grants.map(|grant| {
         let expires = grant.expires.map(|time| time.0);
         encode(&("grant", grant.id, &grant.owner, &grant.policy, expires))
@@ -177,13 +177,15 @@ fn digest(state: &State) -> DigestParts {
 
 fn endpoint_digest(state: &State) -> DigestParts {
     let parts = state
-        .grants_after("")
-        .filter(|grant| grant.has_token() && state.has_parts(&grant.id))
+        .grants
+        .after_label("")
+        .filter(|grant| grant.has_token() && state.parts.has_parts(&grant.id))
         .flat_map(|grant| state.parts_of(grant))
         .map(|(prefix, part)| encode(&("part", part.id, &*prefix)));
     let bindings = state
-        .grants_after("")
-        .filter_map(|grant| Some((grant.id, state.binding(&grant.id)?)))
+        .grants
+        .after_label("")
+        .filter_map(|grant| Some((grant.id, state.senders.binding(&grant.id)?)))
         .map(|binding| encode(&("binding", binding)));
     parts.chain(bindings).collect()
 }

@@ -19,7 +19,9 @@ use crate::teams::check::{TeamCheck, TeamCheckResult};
 impl<'a> ChangeRules<'a> for &'a IssuerCommand {
     fn approval(&self, state: &State) -> ApprovalClass {
         match self {
-            IssuerCommand::Put { .. } => WaitsFrom(Everything).unless(state.narrows_issuer(self)),
+            IssuerCommand::Put { .. } => {
+                WaitsFrom(Everything).unless(state.issuers.is_narrowed_by(self))
+            }
             IssuerCommand::Remove { .. } | IssuerCommand::List(..) => Immediate,
         }
     }
@@ -49,10 +51,10 @@ impl<'a> ChangeRules<'a> for &'a IssuerCommand {
 
 pub(super) const ISSUER: KindRules = KindRules {
     digest: Some(|state| {
-        state.issuers().map(|issuer| encode(&("issuer", issuer.revision))).collect()
+        state.issuers.iter().map(|issuer| encode(&("issuer", issuer.revision))).collect()
     }),
     baseline: BaselinePart::Paged(|state| {
-        (!state.issuers.is_empty()).then(|| BaselineCursor::Issuer(String::new()))
+        state.issuers.iter().next().map(|_| BaselineCursor::Issuer(String::new()))
     }),
-    has_managed: Some(|state, name| state.issuer(name).is_some()),
+    has_managed: Some(|state, name| state.issuers.get(name).is_some()),
 };

@@ -16,7 +16,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
             | LockCommand::AddForName { .. }
             | LockCommand::Restore { .. } => Immediate,
             LockCommand::SetEnd { id, until, .. } => {
-                let old = state.lock(*id).and_then(|lock| lock.terms.until);
+                let old = state.locks.get(*id).and_then(|lock| lock.terms.until);
                 let ends_sooner = until.is_some_and(|new| old.is_none_or(|old| new < old));
                 WaitsFrom(Loosens).unless(!ends_sooner)
             }
@@ -55,7 +55,7 @@ impl<'a> ChangeRules<'a> for &'a LockCommand {
 pub(super) const LOCK: KindRules = KindRules {
     digest: None,
     baseline: BaselinePart::Paged(|state| {
-        state.has_locks().then_some(BaselineCursor::Lock(LockId(0)))
+        state.locks.any().then_some(BaselineCursor::Lock(LockId(0)))
     }),
     has_managed: None,
 };

@@ -28,7 +28,7 @@ impl<'a> ChangeRules<'a> for PolicyChange<'a> {
     fn approval(&self, state: &State) -> ApprovalClass {
         match *self {
             // Only a proposal can say that a revision is stricter.
-            Self::Put(put) => WaitsFrom(Loosens).unless(state.is_active(put)),
+            Self::Put(put) => WaitsFrom(Loosens).unless(state.policies.is_active(put)),
             Self::Remove(_) => Immediate,
             Self::PutShadow { .. } | Self::RemoveShadow(_) => WaitsFrom(Everything),
         }
@@ -66,10 +66,14 @@ impl<'a> ChangeRules<'a> for PolicyChange<'a> {
 
 pub(super) const POLICY: KindRules = KindRules {
     digest: Some(|state| {
-        state.policies().map(|policy| encode(&("policy", &policy.name, policy.digest))).collect()
+        state
+            .policies
+            .iter()
+            .map(|policy| encode(&("policy", &policy.name, policy.digest)))
+            .collect()
     }),
     baseline: BaselinePart::Paged(|_| Some(BaselineCursor::Policy(String::new(), 0))),
-    has_managed: Some(|state, name| state.policy(name).is_some()),
+    has_managed: Some(|state, name| state.policies.get(name).is_some()),
 };
 
 /// A baseline describes it with its policy.
@@ -78,8 +82,12 @@ pub(super) const SHADOW: KindRules = KindRules {
         if state.version() < STALE_CHANGES {
             return Vec::new();
         }
-        state.shadows().map(|shadow| encode(&("shadow", &shadow.name, shadow.digest))).collect()
+        state
+            .shadows
+            .iter()
+            .map(|shadow| encode(&("shadow", &shadow.name, shadow.digest)))
+            .collect()
     }),
     baseline: BaselinePart::Absent,
-    has_managed: Some(|state, name| state.shadow(name).is_some()),
+    has_managed: Some(|state, name| state.shadows.get(name).is_some()),
 };

@@ -90,7 +90,7 @@ pub(super) const ROLE: KindRules = KindRules {
 };
 
 fn digest(state: &State) -> DigestParts {
-    let assigned = state.staff().filter(|role| !state.is_sso_role(&role.user));
+    let assigned = state.roles.iter().filter(|role| !state.is_sso_role(&role.user));
     let assigned = assigned.map(|role| {
         let servers = state.role_servers(&role.user);
         encode(&("role", &role.user, role.role, role.expires.0, servers))

@@ -59,7 +59,7 @@ impl<'a> ChangeRules<'a> for &'a ScimCommand {
 
 pub(super) const SCIM: KindRules = KindRules {
     digest: Some(|state| {
-        let setting = state.scim_setting().into_iter();
+        let setting = state.scim.setting().into_iter();
         setting.map(|setting| encode(&("scim", setting.is_enabled, &setting.groups))).collect()
     }),
     baseline: BaselinePart::Whole(State::baseline_scim),
@@ -69,7 +69,7 @@ pub(super) const SCIM: KindRules = KindRules {
 pub(super) const SUSPENSION: KindRules = KindRules {
     digest: None,
     baseline: BaselinePart::Paged(|state| {
-        state.has_suspensions().then(|| BaselineCursor::Suspension(String::new()))
+        state.scim.has_suspensions().then(|| BaselineCursor::Suspension(String::new()))
     }),
     has_managed: None,
 };

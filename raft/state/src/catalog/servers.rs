@@ -40,7 +40,7 @@ impl<'a> ChangeRules<'a> for ServerChange<'a> {
                 // A server's definition can run commands and read any secret.
                 team.needs_central = true;
                 team.put(&put.actor, TeamObject::Server(put.server), &put.name)?;
-                let old = team.state.server(&put.server);
+                let old = team.state.servers.get(&put.server);
                 let keeps_name = old.is_some_and(|old| old.name == put.name);
                 if keeps_name { Ok(()) } else { team.may_name(&put.name) }
             }
@@ -75,7 +75,7 @@ impl<'a> ChangeRules<'a> for ServerChange<'a> {
 pub(super) const SERVER: KindRules = KindRules {
     digest: Some(digest),
     baseline: BaselinePart::Paged(|_| Some(BaselineCursor::Server(FIRST_SERVER))),
-    has_managed: Some(|state, name| state.server_by_name(name).is_some()),
+    has_managed: Some(|state, name| state.servers.by_name(name).is_some()),
 };
 
 /// A baseline describes it with its server.
@@ -91,8 +91,8 @@ pub(super) const PROCESS: KindRules =
     KindRules { digest: None, baseline: BaselinePart::Absent, has_managed: None };
 
 fn digest(state: &State) -> DigestParts {
-    let servers = state.servers().map(|server| {
-        let inventory = state.inventory(server.id);
+    let servers = state.servers.iter().map(|server| {
+        let inventory = state.tools.inventory(server.id);
         encode(&("server", server.id, server.revision, inventory.decisions))
     });
     servers.collect()

@@ -67,7 +67,7 @@ pub(super) const SET: KindRules = KindRules {
     baseline: BaselinePart::Paged(|state| {
         (!state.known.is_empty()).then_some(BaselineCursor::Value(FIRST_VALUE))
     }),
-    has_managed: Some(|state, name| !state.known_values(SetHolder::Shared, name).is_empty()),
+    has_managed: Some(|state, name| !state.known.values_of(SetHolder::Shared, name).is_empty()),
 };
 
 /// Marks change with calls.
@@ -75,7 +75,7 @@ pub(super) const MARK: KindRules =
     KindRules { digest: None, baseline: BaselinePart::Absent, has_managed: None };
 
 fn digest(state: &State) -> DigestParts {
-    let sets = state.sets_of(SetHolder::Shared).map(|(name, values)| {
+    let sets = state.known.sets_of(SetHolder::Shared).map(|(name, values)| {
         let values = values.iter().map(|(hash, value)| (hash, value.until.map(|time| time.0)));
         encode(&("set", name, Vec::from_iter(values)))
     });

@@ -62,7 +62,7 @@ pub(super) const CAPTURE: KindRules = KindRules {
 
 pub(super) const RETENTION: KindRules = KindRules {
     digest: Some(|state| {
-        Vec::from_iter(state.retention_us().map(|micros| encode(&("retention", micros))))
+        Vec::from_iter(state.settings.retention_us().map(|micros| encode(&("retention", micros))))
     }),
     baseline: BaselinePart::Whole(State::baseline_retention),
     has_managed: None,

@@ -53,7 +53,7 @@ impl<'a> ChangeRules<'a> for SsoChange<'a> {
 pub(super) const SSO_RULES: KindRules = KindRules {
     digest: None,
     baseline: BaselinePart::Whole(State::baseline_sso_rules),
-    has_managed: Some(State::has_team),
+    has_managed: Some(|state, name| state.teams.contains(name)),
 };
 
 /// Sign-ins are no configuration.

@@ -9,11 +9,10 @@ use super::rules::{
     ApprovalClass, BaselinePart, ChangeRules, Consequences, KindRules, ManagedName,
 };
 use crate::State;
-use crate::audit::baseline_cursor::BaselineCursor;
+use crate::audit::baseline_cursor::{BaselineCursor, TeamRow};
 use crate::command::TwoPersonMode::{Always, Everything, Loosens};
 use crate::command::{GuardrailScope, TeamObject, TeamReach};
 use crate::errors::TeamFault;
-use crate::rows::TeamRow;
 use crate::teams::check::{TeamCheck, TeamCheckResult};
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +45,7 @@ impl<'a> ChangeRules<'a> for TeamChange<'a> {
             // A server can leave its team's guardrails behind.
             Self::Move { .. } => WaitsFrom(Loosens),
             Self::Guardrail { policy, scopes } => {
-                WaitsFrom(if state.detaches(policy, scopes) { Loosens } else { Always })
+                WaitsFrom(if state.teams.detaches(policy, scopes) { Loosens } else { Always })
             }
             Self::Attach { .. } => WaitsFrom(Always),
         }
@@ -91,7 +90,7 @@ pub(super) const TEAM: KindRules = KindRules {
         let has_rows = state.teams.described_from(&TeamRow::FIRST).next().is_some();
         has_rows.then_some(BaselineCursor::Team(TeamRow::FIRST))
     }),
-    has_managed: Some(State::has_team),
+    has_managed: Some(|state, name| state.teams.contains(name)),
 };
 
 pub(super) const TEAM_OBJECT: KindRules =
@@ -100,5 +99,5 @@ pub(super) const TEAM_OBJECT: KindRules =
 pub(super) const GUARDRAILS: KindRules = KindRules {
     digest: None,
     baseline: BaselinePart::Absent,
-    has_managed: Some(State::is_guardrail),
+    has_managed: Some(|state, name| state.teams.is_guardrail(name)),
 };

@@ -3,52 +3,63 @@
 
 use crate::audit::entry::Entry;
 use crate::command::BatchId;
+use crate::limits;
 use crate::planted::{self, Bug};
-use crate::rows::{AppliedSequences, Row};
-use crate::{State, limits};
+use crate::rows::encoding::raw_key;
+use crate::rows::{AppliedSequences, InlineRows, row, table};
 
-impl State {
+/// The batches that were applied, by node and boot.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct BatchTable {
+    rows: InlineRows<row::Seen>,
+}
+
+table! {
+    Seen: (u32, u64) => AppliedSequences, in batches.rows;
+    key: b"o" + raw_key;
+    codec: value(|seen| (seen.node, seen.boot));
+    kind: Cluster;
+    archive: WriteOnce;
+}
+
+impl BatchTable {
     /// Marks the batch as applied. Returns false if it was applied before, or is too old to tell.
     /// The proposer gave up on such an old batch long ago.
-    pub(crate) fn first_time(&mut self, entry: &mut Entry, place: BatchId) -> bool {
-        let key = (place.node, place.boot);
-        let Some(seen) = self.seen.get_mut(&key) else {
-            self.forget_boots(entry, place.node);
+    pub(crate) fn record_if_new(&mut self, entry: &mut Entry, batch: BatchId) -> bool {
+        let BatchId { node, boot, sequence } = batch;
+        let Some(mut seen) = self.rows.get(&(node, boot)).copied() else {
+            self.evict_oldest_boot(entry, node);
             let first = entry.meta.log_index;
-            let BatchId { node, boot, sequence } = place;
-            self.seen
-                .insert(key, AppliedSequences { node, boot, first, highest: sequence, mask: 1 });
-            entry.touch(Row::Seen(node, boot));
+            let seen = AppliedSequences { node, boot, first, highest: sequence, mask: 1 };
+            self.rows.insert(entry, (node, boot), seen);
             return true;
         };
-        let new = seen.note(place.sequence);
-        if new {
-            entry.touch(Row::Seen(place.node, place.boot));
+        let is_new = seen.record(sequence);
+        if is_new && let Some(stored) = self.rows.get_mut(entry, &(node, boot)) {
+            *stored = seen;
         }
-        new || planted::is(Bug::SkipDedup)
+        is_new || planted::is(Bug::SkipDedup)
     }
 
     /// Makes room for one more boot by evicting the node's oldest boot, or the oldest of all nodes.
-    fn forget_boots(&mut self, entry: &mut Entry, node: u32) {
-        let of_node = || self.seen.range((node, 0)..=(node, u64::MAX));
+    fn evict_oldest_boot(&mut self, entry: &mut Entry, node: u32) {
+        let of_node = || self.rows.range((node, 0)..=(node, u64::MAX));
         let oldest = if of_node().count() >= limits::BOOTS_PER_NODE {
             of_node().min_by_key(|(_, seen)| seen.first)
-        } else if self.seen.len() >= limits::BOOTS {
-            self.seen.iter().min_by_key(|(_, seen)| seen.first)
+        } else if self.rows.len() >= limits::BOOTS {
+            self.rows.iter().min_by_key(|(_, seen)| seen.first)
         } else {
             None
         };
-        let Some((node, boot)) = oldest.map(|(key, _)| *key) else {
-            return;
-        };
-        self.seen.remove(&(node, boot));
-        entry.touch(Row::Seen(node, boot));
+        if let Some(key) = oldest.map(|(key, _)| *key) {
+            self.rows.remove(entry, &key);
+        }
     }
 }
 
 impl AppliedSequences {
     /// Marks `sequence` as applied, and returns whether it was new.
-    fn note(&mut self, sequence: u64) -> bool {
+    fn record(&mut self, sequence: u64) -> bool {
         if let Some(ahead) = sequence.checked_sub(self.highest).filter(|ahead| *ahead > 0) {
             let shift = u32::try_from(ahead).unwrap_or(u32::MAX);
             self.mask = self.mask.checked_shl(shift).unwrap_or(0) | 1;
@@ -90,7 +101,7 @@ mod tests {
                 at = at.saturating_add_signed(step).max(1);
                 let highest = *done.last().unwrap();
                 let forgotten = highest.saturating_sub(at) > 63;
-                assert_eq!(seen.note(at), !forgotten && !done.contains(&at), "{at} of {done:?}");
+                assert_eq!(seen.record(at), !forgotten && !done.contains(&at), "{at} of {done:?}");
                 if !forgotten {
                     done.insert(at);
                 }

@@ -7,12 +7,12 @@ use tollbook_audit::{self as audit, Record};
 use crate::audit::entry::Entry;
 use crate::command::Genesis;
 use crate::effects::{CommandResult, Rejection};
-use crate::rows::{AuditLogOrigin, Row};
+use crate::rows::AuditLogOrigin;
 use crate::{State, limits};
 
 impl State {
     pub(crate) fn genesis_command(&mut self, entry: &mut Entry, genesis: Genesis) -> CommandResult {
-        if self.origin.is_some() {
+        if self.cluster.origin.is_some() {
             return CommandResult::Rejected(Rejection::Genesis);
         }
         if let Err(rejection) = check(&genesis) {
@@ -28,12 +28,12 @@ impl State {
             prior: genesis.prior.as_deref(),
         });
         let first = self.write(entry, None, &record);
+        let cluster = self.cluster.row.get_mut(entry);
         for (node, _) in &genesis.members {
-            self.cluster.highest = self.cluster.highest.max(*node);
+            cluster.highest = cluster.highest.max(*node);
         }
-        self.cluster.log_key = Some(genesis.log_key.clone());
-        entry.touch(Row::Cluster);
-        self.origin = Some(AuditLogOrigin {
+        cluster.log_key = Some(genesis.log_key.clone());
+        *self.cluster.origin.get_mut(entry) = Some(AuditLogOrigin {
             origin: genesis.origin,
             log_key: genesis.log_key,
             members: genesis.members,
@@ -41,7 +41,6 @@ impl State {
             prior: genesis.prior,
             created: entry.t,
         });
-        entry.touch(Row::Origin);
         // Create the audit log's head now, so that the batch's other commands find it.
         self.close_frames(entry);
         CommandResult::Recorded { first, count: 1 }

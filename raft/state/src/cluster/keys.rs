@@ -2,10 +2,8 @@
 //! keys.
 
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::ToString as _;
 use alloc::vec::Vec;
-
-use serde::{Deserialize, Serialize};
 
 use tollbook_audit::Record;
 use tollbook_audit::actions::AdminAction;
@@ -17,40 +15,19 @@ use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
 use crate::audit::entry::Entry;
-use crate::command::{AdminTokenRotation, LogKeyRotation, Micros};
+use crate::cluster::table::{ClusterTables, LogKeyChange};
+use crate::command::{AdminTokenRotation, LogKeyRotation};
 use crate::effects::CommandResult;
-use crate::rows::Row;
-use crate::times::micros;
 use crate::{State, limits};
 
 /// The changes that the state keeps. A checkpoint repeats each of them as a signature line.
 const LOG_KEY_CHANGES_KEPT: usize = 32;
 
-/// A change of the audit log's signing key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LogKeyChange {
-    /// The index of its `key` record. The new key signs the checkpoints that cover that record.
-    pub index: u64,
-    #[serde(with = "micros")]
-    pub time: Micros,
-    pub actor: String,
-    /// The retired verifier key.
-    pub former: String,
-    /// The new verifier key.
-    pub log_key: String,
-    /// Whether the former key has signed the change.
-    pub is_planned: bool,
-    /// As in the record.
-    pub signatures: String,
-    /// The name by which the seal plugin knows the new key; `None` for a key in a file.
-    pub plugin_key: Option<String>,
-}
-
-impl State {
+impl ClusterTables {
     /// The most recent changes of the audit log's signing key, oldest first.
     #[must_use]
     pub fn log_key_changes(&self) -> &[LogKeyChange] {
-        &self.log_key_changes
+        &self.key_changes
     }
 
     /// Whether this verifier key signs the log, or is known to have done so.
@@ -58,9 +35,21 @@ impl State {
     pub fn has_had_log_key(&self, key: &str) -> bool {
         self.log_key() == Some(key)
             || self.genesis().is_some_and(|first| first.log_key == key)
-            || self.log_key_changes.iter().any(|one| one.former == key)
+            || self.key_changes.iter().any(|one| one.former == key)
     }
 
+    fn log_key_fields(&self) -> DescribedFields {
+        let newest = self.key_changes.last();
+        let plugin_key = newest.and_then(|change| change.plugin_key.clone());
+        let id = self.log_key().and_then(|key| key.split('+').nth(1));
+        Vec::from([
+            ("key_id", id.unwrap_or_default().into()),
+            ("plugin_key", plugin_key.unwrap_or_default()),
+        ])
+    }
+}
+
+impl State {
     pub(crate) fn log_key_rotate(
         &mut self,
         entry: &mut Entry,
@@ -73,16 +62,16 @@ impl State {
             line(name).map_err(CommandResult::Rejected)?;
         }
         let first = self.next_index(entry);
-        let origin = self.genesis().map_or("", |genesis| &genesis.origin);
+        let origin = self.cluster.genesis().map_or("", |genesis| &genesis.origin);
         let change = SignedKeyChange::parse(origin, &signatures).filter(|change| {
             Some(change.epoch()) == self.config_epoch().checked_add(1)
-                && self.log_key() == Some(change.former().to_string().as_str())
-                && !self.has_had_log_key(&change.new_key().to_string())
+                && self.cluster.log_key() == Some(change.former().to_string().as_str())
+                && !self.cluster.has_had_log_key(&change.new_key().to_string())
         });
         let change = change.ok_or(CommandResult::Recorded { first, count: 0 })?;
         let former = change.former().to_string();
         let log_key = change.new_key().to_string();
-        let before = self.log_key_fields();
+        let before = self.cluster.log_key_fields();
         let record = Record::Key(KeyRecord {
             epoch: self.begin_epoch(entry),
             actor: &actor,
@@ -91,11 +80,12 @@ impl State {
             signatures: Some(&signatures),
         });
         let index = self.write(entry, None, &record);
-        self.cluster.log_key = Some(log_key.clone());
-        if self.log_key_changes.len() >= LOG_KEY_CHANGES_KEPT {
-            self.log_key_changes.remove(0);
+        self.cluster.row.get_mut(entry).log_key = Some(log_key.clone());
+        let changes = self.cluster.key_changes.get_mut(entry);
+        if changes.len() >= LOG_KEY_CHANGES_KEPT {
+            changes.remove(0);
         }
-        self.log_key_changes.push(LogKeyChange {
+        changes.push(LogKeyChange {
             index,
             time: entry.t,
             actor: actor.clone(),
@@ -105,9 +95,7 @@ impl State {
             signatures,
             plugin_key,
         });
-        entry.touch(Row::Cluster);
-        entry.touch(Row::LogKeyChanges);
-        let mut after = self.log_key_fields();
+        let mut after = self.cluster.log_key_fields();
         let reason = if change.is_planned() { "planned" } else { "leaked" };
         after.push(("reason", reason.into()));
         let event = AdminEvent {
@@ -118,16 +106,6 @@ impl State {
         };
         self.described_record(entry, event, &(before, after));
         Ok(self.recorded_since(entry, first))
-    }
-
-    fn log_key_fields(&self) -> DescribedFields {
-        let newest = self.log_key_changes.last();
-        let plugin_key = newest.and_then(|change| change.plugin_key.clone());
-        let id = self.log_key().and_then(|key| key.split('+').nth(1));
-        Vec::from([
-            ("key_id", id.unwrap_or_default().into()),
-            ("plugin_key", plugin_key.unwrap_or_default()),
-        ])
     }
 
     pub(crate) fn admin_token_rotate(

@@ -11,19 +11,40 @@ use tollbook_audit::record::{ConfigRecord, KeyRecord, Member, NodeRecord};
 use super::genesis::{line, too_large};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::{BatchProposer, Entry};
+use crate::cluster::table::ClusterTables;
 use crate::effects::{CommandResult, Rejection};
-use crate::rows::{LeaderTerm, MemberRole, Membership, Row};
+use crate::rows::{LeaderTerm, MemberRole, Membership};
 use crate::{State, limits};
+
+impl ClusterTables {
+    /// Remembers the IDs of removed members. IDs are never reused, so these nodes cannot return.
+    fn remember_removed(&mut self, entry: &mut Entry, members: &Membership) {
+        let cluster = self.row.get_mut(entry);
+        let gone = cluster.members.nodes.iter().map(|member| member.node);
+        for node in gone.filter(|node| !members.nodes.iter().any(|member| member.node == *node)) {
+            cluster.removed.insert(node);
+            // Peers ignore a removed node, so its start count is no longer needed.
+            self.starts.remove(entry, &node);
+        }
+        for member in &members.nodes {
+            cluster.removed.remove(&member.node);
+            cluster.highest = cluster.highest.max(member.node);
+        }
+        while cluster.removed.len() > limits::REMOVED {
+            let lowest = cluster.removed.pop_first().unwrap_or_default();
+            cluster.removed_below = lowest.saturating_add(1);
+        }
+    }
+}
 
 impl State {
     pub(crate) fn membership(&mut self, entry: &mut Entry, members: &Membership) {
         // A joint configuration and the uniform one that follows it may have the same nodes.
-        if self.cluster.members == *members {
+        if self.cluster.row.members == *members {
             return;
         }
-        self.remember_removed(entry, members);
-        self.cluster.members = members.clone();
-        entry.touch(Row::Cluster);
+        self.cluster.remember_removed(entry, members);
+        self.cluster.row.get_mut(entry).members = members.clone();
         if self.head.is_none() {
             return;
         }
@@ -44,27 +65,6 @@ impl State {
         self.write(entry, None, &record);
     }
 
-    /// Remembers the IDs of removed members. IDs are never reused, so these nodes cannot return.
-    fn remember_removed(&mut self, entry: &mut Entry, members: &Membership) {
-        let cluster = &mut self.cluster;
-        let gone = cluster.members.nodes.iter().map(|member| member.node);
-        for node in gone.filter(|node| !members.nodes.iter().any(|member| member.node == *node)) {
-            cluster.removed.insert(node);
-            // Peers ignore a removed node, so its start count is no longer needed.
-            if self.starts.remove(&node).is_some() {
-                entry.touch(Row::Start(node));
-            }
-        }
-        for member in &members.nodes {
-            cluster.removed.remove(&member.node);
-            cluster.highest = cluster.highest.max(member.node);
-        }
-        while cluster.removed.len() > limits::REMOVED {
-            let lowest = cluster.removed.pop_first().unwrap_or_default();
-            cluster.removed_below = lowest.saturating_add(1);
-        }
-    }
-
     /// Starts a new epoch. Earlier records stay in the old epoch's frames, so the record that
     /// explains the new epoch is its first.
     pub(super) fn begin_epoch(&mut self, entry: &mut Entry) -> u32 {
@@ -74,13 +74,12 @@ impl State {
     }
 
     /// Records a change of leader. Called for a blank entry, which is a new leader's first.
-    pub(crate) fn lead(&mut self, entry: &mut Entry) {
+    pub(crate) fn record_leader(&mut self, entry: &mut Entry) {
         let lead = Some(LeaderTerm { term: entry.meta.term, node: entry.meta.node });
-        if self.cluster.lead >= lead {
+        if self.cluster.row.lead >= lead {
             return;
         }
-        self.cluster.lead = lead;
-        entry.touch(Row::Cluster);
+        self.cluster.row.get_mut(entry).lead = lead;
         if self.head.is_some() {
             let record = Record::Node(NodeRecord {
                 event: "lead",
@@ -128,7 +127,7 @@ impl State {
         if let Err(rejection) = check_key(actor, &log_key) {
             return CommandResult::Rejected(rejection);
         }
-        let former = self.cluster.log_key.clone().unwrap_or_default();
+        let former = self.cluster.row.log_key.clone().unwrap_or_default();
         if former == log_key {
             let first = self.next_index(entry);
             return CommandResult::Recorded { first, count: 0 };
@@ -142,8 +141,7 @@ impl State {
             signatures: None,
         });
         let first = self.write(entry, None, &record);
-        self.cluster.log_key = Some(log_key);
-        entry.touch(Row::Cluster);
+        self.cluster.row.get_mut(entry).log_key = Some(log_key);
         CommandResult::Recorded { first, count: 1 }
     }
 }

@@ -13,7 +13,7 @@ use crate::audit::admin_records::AdminChange;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::command::{APPROVAL_TERMS, DIGESTS, PAYLOADS, RELEASE_1_2, RELEASE_2_0, USER_IDS};
 use crate::effects::{Bound, CommandResult, Rejection};
-use crate::rows::{NodeBoot, Row};
+use crate::rows::NodeBoot;
 use crate::topics::Topic;
 use crate::users::names::USER_KEYS;
 use crate::{State, limits};
@@ -31,7 +31,7 @@ impl State {
             return CommandResult::Rejected(rejection);
         }
         let first = self.next_index(entry);
-        if let Some(known) = self.starts.get(&new.node) {
+        if let Some(known) = self.cluster.starts.get(&new.node) {
             if (new.start, new.boot) == (known.start, known.boot) {
                 return CommandResult::Recorded { first, count: 0 };
             }
@@ -44,8 +44,7 @@ impl State {
         }
         let by = BatchProposer { node: new.node, boot: new.boot };
         self.start_record(entry, "start", &new);
-        entry.touch(Row::Start(new.node));
-        self.starts.insert(new.node, new);
+        self.cluster.starts.insert(entry, new.node, new);
         self.close_earlier_boots(entry, by);
         self.recorded_since(entry, first)
     }
@@ -83,7 +82,7 @@ impl State {
     /// Rejects a start, and records that once per boot, so that a retrying node cannot fill the
     /// audit log.
     fn start_refused(&mut self, entry: &mut Entry, new: &NodeBoot) -> CommandResult {
-        let known = self.starts.get_mut(&new.node).expect("it is known, above");
+        let mut known = self.cluster.starts.get(&new.node).expect("it is known, above").clone();
         let start = known.start;
         let boot = known.boot;
         if !known.refused.contains(&new.boot) {
@@ -91,7 +90,7 @@ impl State {
                 known.refused.remove(0);
             }
             known.refused.push(new.boot);
-            entry.touch(Row::Start(new.node));
+            self.cluster.starts.insert(entry, new.node, known);
             self.start_record(entry, "refused", new);
         }
         CommandResult::StartRefused { start, boot }
@@ -114,13 +113,12 @@ impl State {
         if !self.is_full(Bound::Nodes) {
             return true;
         }
-        let members = &self.cluster.members.nodes;
+        let members = &self.cluster.row.members.nodes;
         let is_member = |node: &u32| members.iter().any(|member| member.node == *node);
-        let Some(node) = self.starts.keys().copied().find(|node| !is_member(node)) else {
+        let Some(node) = self.cluster.starts.keys().copied().find(|node| !is_member(node)) else {
             return false;
         };
-        self.starts.remove(&node);
-        entry.touch(Row::Start(node));
+        self.cluster.starts.remove(entry, &node);
         true
     }
 
@@ -134,13 +132,13 @@ impl State {
         if version <= current {
             return CommandResult::Put { revision: u64::from(current), changed: false };
         }
-        let members = &self.cluster.members.nodes;
+        let members = &self.cluster.row.members.nodes;
         if members.is_empty() {
             return CommandResult::NotFound;
         }
         for member in members {
             let node = member.node;
-            let speaks = self.starts.get(&node).map_or(0, |start| start.speaks);
+            let speaks = self.cluster.starts.get(&node).map_or(0, |start| start.speaks);
             if speaks < version {
                 return CommandResult::NotSpoken { node, speaks };
             }
@@ -150,8 +148,7 @@ impl State {
             // diverged.
             self.written = Some(self.digest());
         }
-        self.cluster.version = version;
-        entry.touch(Row::Cluster);
+        self.cluster.row.get_mut(entry).version = version;
         entry.changed.insert(Topic::All);
         if current < USER_KEYS && version >= USER_KEYS {
             self.migrate_user_accounts(entry);

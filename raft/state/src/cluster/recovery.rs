@@ -19,13 +19,13 @@ use crate::command::{
     CaRotationStep, Command, LockId, LockTerms, LogLoss, Micros, RecoveryCommand,
 };
 use crate::effects::CommandResult;
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{DefaultRow, row, table};
 use crate::{State, limits};
 
 /// The losses that the state keeps. Each is of another archive.
 const LOSSES_KEPT: usize = 16;
 
-/// The content of [`Row::Recovery`], which exists unless it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecoveryRow {
     /// Oldest first.
@@ -50,40 +50,77 @@ pub struct PendingCa {
     is_trusted: bool,
 }
 
-impl RecoveryRow {
-    pub(crate) fn stored(&self) -> Option<&Self> {
-        (*self != Self::default()).then_some(self)
-    }
+/// What the cluster has lost, and has not finished.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RecoveryTable {
+    row: DefaultRow<row::Recovery>,
 }
 
-impl State {
+table! {
+    Recovery: () => RecoveryRow, in recovery.row;
+    key: b"^" + raw_key;
+    codec: value(|_| ());
+    kind: Cluster;
+    archive: WriteOnce;
+}
+
+impl RecoveryTable {
     /// The known losses of audit records, oldest first.
     #[must_use]
     pub fn losses(&self) -> &[KnownLoss] {
-        &self.recovery.losses
+        &self.row.losses
     }
 
     /// The names of the marks whose rules deny at `now`, each with the time at which that ends.
     pub fn lost_marks(&self, now: Micros) -> impl Iterator<Item = (&str, Micros)> {
-        let all = self.recovery.lost_marks.iter().map(|(name, until)| (&**name, Micros(*until)));
+        let all = self.row.lost_marks.iter().map(|(name, until)| (&**name, Micros(*until)));
         all.filter(move |(_, until)| now < *until)
     }
 
+    #[must_use]
+    pub fn pending_ca(&self) -> Option<PendingCa> {
+        self.row.pending_ca
+    }
+
+    /// `Conflict`: the rotation of another CA has taken this one's place.
+    fn advance_ca_rotation(
+        &mut self,
+        entry: &mut Entry,
+        step: CaRotationStep,
+        fingerprint: [u8; 32],
+    ) -> CommandStepResult {
+        let pending = self.row.pending_ca;
+        let is_pending = pending.is_some_and(|ca| ca.fingerprint == fingerprint);
+        let next = match step {
+            CaRotationStep::Begun if is_pending => return Ok(UNCHANGED),
+            CaRotationStep::Begun if pending.is_none_or(|ca| !ca.is_trusted) => {
+                Some(PendingCa { fingerprint, is_trusted: false })
+            }
+            CaRotationStep::Trusted if is_pending => {
+                Some(PendingCa { fingerprint, is_trusted: true })
+            }
+            CaRotationStep::Done if is_pending => None,
+            CaRotationStep::Begun | CaRotationStep::Trusted | CaRotationStep::Done => {
+                return Err(CommandResult::Conflict { revision: 0 });
+            }
+        };
+        self.row.get_mut(entry).pending_ca = next;
+        Ok(DONE)
+    }
+}
+
+impl State {
     /// The commands that make the rules on every mark deny until this time. A mark is a hash, so no
     /// one knows the names of those that are lost.
     #[must_use]
     pub fn lost_mark_commands(&self, actor: &str, until: Micros) -> Vec<Command> {
-        let declared = self.policies().flat_map(|policy| self.marks_of_policy(&policy.name));
+        let declared =
+            self.policies.iter().flat_map(|policy| self.policies.declared_marks(&policy.name));
         let names = Vec::from_iter(BTreeSet::from_iter(declared));
         let lost = |names: &[String]| {
             RecoveryCommand::MarksLost { actor: actor.into(), names: names.to_vec(), until }.into()
         };
         names.chunks(limits::MARKS_PUT).map(lost).collect()
-    }
-
-    #[must_use]
-    pub const fn pending_ca(&self) -> Option<PendingCa> {
-        self.recovery.pending_ca
     }
 
     pub(crate) fn recovery_command(
@@ -102,7 +139,7 @@ impl State {
                     within("name", name.len(), limits::NAME_BYTES)?;
                 }
                 for name in names {
-                    let known = self.recovery.lost_marks.get(&name).copied();
+                    let known = self.recovery.row.lost_marks.get(&name).copied();
                     let until = known.max(Some(until.0.min(limits::TIME_US_MAX)));
                     self.set_lost_mark(entry, &actor, &name, until);
                 }
@@ -110,12 +147,12 @@ impl State {
             }
             RecoveryCommand::MarkReset { actor, name } => {
                 within("actor", actor.len(), limits::NAME_BYTES)?;
-                self.recovery.lost_marks.get(&name).ok_or(CommandResult::NotFound)?;
+                self.recovery.row.lost_marks.get(&name).ok_or(CommandResult::NotFound)?;
                 self.set_lost_mark(entry, &actor, &name, None);
                 Ok(DONE)
             }
             RecoveryCommand::CaRotation(step, fingerprint) => {
-                self.ca_step(entry, step, fingerprint)
+                self.recovery.advance_ca_rotation(entry, step, fingerprint)
             }
         }
     }
@@ -129,7 +166,7 @@ impl State {
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let is_same_archive = |known: &KnownLoss| known.loss.keys_place == loss.keys_place;
-        let known = self.recovery.losses.iter().copied().find(is_same_archive);
+        let known = self.recovery.row.losses.iter().copied().find(is_same_archive);
         if known.is_some_and(|known| known.loss.root == loss.root) {
             return Ok(UNCHANGED);
         }
@@ -137,17 +174,16 @@ impl State {
         if let (None, Some(terms)) = (id, lock) {
             id = Some(terms.id);
             // A node places the lock by itself while the cluster's version is too low for this.
-            if self.lock(terms.id).is_none() {
+            if self.locks.get(terms.id).is_none() {
                 self.lock_add(entry, actor, terms, entry.t)?;
             }
         }
-        let losses = &mut self.recovery.losses;
+        let losses = &mut self.recovery.row.get_mut(entry).losses;
         losses.retain(|known| !is_same_archive(known));
         if losses.len() >= LOSSES_KEPT {
             losses.remove(0);
         }
         losses.push(KnownLoss { loss, lock: id });
-        entry.touch(Row::Recovery);
         let action = if id.is_some() { AdminAction::LossFound } else { AdminAction::LossAccept };
         self.loss_record(entry, actor, action, loss);
         Ok(DONE)
@@ -155,11 +191,13 @@ impl State {
 
     /// Accepts the loss for which this lock was placed, if there is one.
     pub(crate) fn accept_loss(&mut self, entry: &mut Entry, actor: &str, lock: LockId) {
-        let mut losses = self.recovery.losses.iter_mut();
+        if !self.recovery.row.losses.iter().any(|known| known.lock == Some(lock)) {
+            return;
+        }
+        let mut losses = self.recovery.row.get_mut(entry).losses.iter_mut();
         if let Some(known) = losses.find(|known| known.lock == Some(lock)) {
             known.lock = None;
             let loss = known.loss;
-            entry.touch(Row::Recovery);
             self.loss_record(entry, actor, AdminAction::LossAccept, loss);
         }
     }
@@ -175,41 +213,14 @@ impl State {
     }
 
     fn set_lost_mark(&mut self, entry: &mut Entry, actor: &str, name: &str, until: Option<u64>) {
-        let marks = &mut self.recovery.lost_marks;
+        let marks = &mut self.recovery.row.get_mut(entry).lost_marks;
         let (action, before) = match until {
             Some(until) => (AdminAction::MarkLost, marks.insert(name.into(), until)),
             None => (AdminAction::MarkReset, marks.remove(name)),
         };
-        entry.touch(Row::Recovery);
         let side =
             |until: Option<u64>| describe::single("until", describe::time(until.map(Micros)));
         let event = AdminEvent { actor, action, target: name, name };
         self.described_record(entry, event, &(side(before), side(until)));
-    }
-
-    /// `Conflict`: the rotation of another CA has taken this one's place.
-    fn ca_step(
-        &mut self,
-        entry: &mut Entry,
-        step: CaRotationStep,
-        fingerprint: [u8; 32],
-    ) -> CommandStepResult {
-        let pending = self.recovery.pending_ca;
-        let is_pending = pending.is_some_and(|ca| ca.fingerprint == fingerprint);
-        self.recovery.pending_ca = match step {
-            CaRotationStep::Begun if is_pending => return Ok(UNCHANGED),
-            CaRotationStep::Begun if pending.is_none_or(|ca| !ca.is_trusted) => {
-                Some(PendingCa { fingerprint, is_trusted: false })
-            }
-            CaRotationStep::Trusted if is_pending => {
-                Some(PendingCa { fingerprint, is_trusted: true })
-            }
-            CaRotationStep::Done if is_pending => None,
-            CaRotationStep::Begun | CaRotationStep::Trusted | CaRotationStep::Done => {
-                return Err(CommandResult::Conflict { revision: 0 });
-            }
-        };
-        entry.touch(Row::Recovery);
-        Ok(DONE)
     }
 }

@@ -15,12 +15,15 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
+use crate::codec::{decode, encode};
 use crate::command::GrantPut;
 use crate::command::{
     Command, GrantId, IssuerCommand, IssuerKeys, IssuerProof, IssuerSettings, Micros,
 };
 use crate::effects::{Bound, CommandResult, Unauthorised};
-use crate::rows::{Grant, Row};
+use crate::rows::encoding::raw_key;
+use crate::rows::{Grant, InlineRows, row, table};
+use crate::topics::Topic;
 use crate::{State, limits};
 
 /// An issuer whose JWTs are accepted.
@@ -76,22 +79,39 @@ impl Grant {
     }
 }
 
-impl State {
+/// The trusted issuers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct IssuerTable {
+    rows: InlineRows<row::Issuer>,
+}
+
+table! {
+    Issuer: String => Arc<TrustedIssuer>, in issuers.rows;
+    key: b"%" + raw_key;
+    codec: custom(|_, issuer| encode(&**issuer), |row| {
+        decode(row).map(|issuer: TrustedIssuer| (issuer.name.clone(), Arc::new(issuer)))
+    });
+    kind: Issuer;
+    archive: Private(|_| None);
+    topics: |_, _, changed| changed.insert(Topic::All);
+}
+
+impl IssuerTable {
     /// A trusted issuer by name.
     #[must_use]
-    pub fn issuer(&self, name: &str) -> Option<&Arc<TrustedIssuer>> {
-        self.issuers.get(name)
+    pub fn get(&self, name: &str) -> Option<&Arc<TrustedIssuer>> {
+        self.rows.get(name)
     }
 
     /// All trusted issuers, ordered by name.
-    pub fn issuers(&self) -> impl Iterator<Item = &Arc<TrustedIssuer>> {
-        self.issuers.values()
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<TrustedIssuer>> {
+        self.rows.values()
     }
 
     /// The commands that restore all trusted issuers.
     #[must_use]
-    pub fn issuer_commands(&self, actor: &str) -> Vec<Command> {
-        let puts = self.issuers().map(|issuer| IssuerCommand::Put {
+    pub fn restore_commands(&self, actor: &str) -> Vec<Command> {
+        let puts = self.iter().map(|issuer| IssuerCommand::Put {
             actor: actor.into(),
             name: issuer.name.clone(),
             settings: issuer.settings.clone(),
@@ -100,65 +120,13 @@ impl State {
         puts.map(Command::from).collect()
     }
 
-    /// The unrevoked grant with this name, if it was created for this issuer.
-    #[must_use]
-    pub fn issuer_grant(&self, issuer: &str, name: &str) -> Option<&Grant> {
-        self.grant_by_label(name).filter(|grant| grant.issuer() == Some(issuer))
-    }
-
-    /// The user whose personal credentials a grant's calls may use. The owner of a grant for an
-    /// issuer is only responsible for it: the caller never acts as that user.
-    #[must_use]
-    pub fn acting_user<'s>(&'s self, grant: &'s Grant) -> Option<&'s str> {
-        let is_personal = self.token_holder(grant).issuer().is_none();
-        if is_personal { grant.owner.as_deref() } else { None }
-    }
-
-    /// Checks that a proof still holds, for a grant or one of its parts.
-    pub fn check_proof(
-        &self,
-        proof: &IssuerProof,
-        grant: &Grant,
-        now: Micros,
-    ) -> Result<(), Unauthorised> {
-        let issuer = self.issuer(&proof.issuer);
-        let since = issuer.and_then(|issuer| issuer.subjects.get(&proof.subject));
-        if self.token_holder(grant).issuer() != Some(&proof.issuer) {
-            Err(Unauthorised::Unknown)
-        } else if since.is_none_or(|since| proof.revision < *since) {
-            Err(Unauthorised::Revoked)
-        } else if now >= proof.until {
-            Err(Unauthorised::Expired)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// As [`Self::check_proof`], at admission. A grant for an issuer needs a proof.
-    pub(crate) fn check_caller(
-        &self,
-        proof: Option<&IssuerProof>,
-        grant: &GrantId,
-        now: Micros,
-    ) -> Result<(), Unauthorised> {
-        if proof.is_none() && self.issuers.is_empty() {
-            return Ok(());
-        }
-        let grant = self.grant(grant).ok_or(Unauthorised::Unknown)?;
-        match proof {
-            Some(proof) => self.check_proof(proof, grant, now),
-            None if self.token_holder(grant).issuer().is_some() => Err(Unauthorised::Unknown),
-            None => Ok(()),
-        }
-    }
-
     /// Whether the command only takes access away: it removes an issuer, or all rules of subjects.
     #[must_use]
-    pub fn narrows_issuer(&self, command: &IssuerCommand) -> bool {
+    pub fn is_narrowed_by(&self, command: &IssuerCommand) -> bool {
         let IssuerCommand::Put { name, settings, .. } = command else {
             return true;
         };
-        self.issuer(name).is_some_and(|old| {
+        self.get(name).is_some_and(|old| {
             let mut narrowed = old.settings.clone();
             let is_kept = |subject: &str| settings.rules_of(subject).next().is_some();
             narrowed.rules.retain(|rule| is_kept(&rule.subject));
@@ -166,90 +134,8 @@ impl State {
         })
     }
 
-    pub(crate) fn issuer_command(
-        &mut self,
-        entry: &mut Entry,
-        command: IssuerCommand,
-    ) -> CommandStepResult {
-        match command {
-            IssuerCommand::Put { actor, name, settings, expected } => {
-                self.issuer_put(entry, &actor, &name, settings, expected)
-            }
-            IssuerCommand::Remove { actor, name } => {
-                within("actor", actor.len(), limits::NAME_BYTES)?;
-                let before = self.issuer_fields(&name);
-                self.issuers.remove(&name).ok_or(CommandResult::NotFound)?;
-                self.record_issuer(entry, &actor, AdminAction::IssuerRemove, &name, before);
-                Ok(DONE)
-            }
-            IssuerCommand::List(list, proof) => Ok(self.list(entry, &list, Some(&proof))),
-        }
-    }
-
-    fn issuer_put(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        name: &str,
-        settings: IssuerSettings,
-        expected: u64,
-    ) -> CommandStepResult {
-        within("actor", actor.len(), limits::NAME_BYTES)?;
-        within("name", name.len(), limits::ISSUER_NAME_BYTES)?;
-        within("rules", settings.rules.len(), limits::ISSUER_RULES)?;
-        let bytes = serde_json::to_vec(&settings).map_or(usize::MAX, |json| json.len());
-        within("issuer", bytes, limits::ISSUER_BYTES)?;
-        let old = self.issuer(name);
-        let revision = old.map_or(0, |old| old.revision);
-        if old.is_some_and(|old| old.settings == settings) {
-            let changed = false;
-            return Ok(CommandResult::Put { revision, changed });
-        }
-        if expected != revision {
-            return Err(CommandResult::Conflict { revision });
-        }
-        if old.is_none() && self.is_full(Bound::Issuers) {
-            return Err(self.full(Bound::Issuers));
-        }
-        let revision = self.next_index(entry);
-        let subjects = settings.rules.iter().map(|rule| {
-            let kept = old.and_then(|old| old.keeps(&rule.subject, &settings));
-            (rule.subject.clone(), kept.unwrap_or(revision))
-        });
-        let issuer =
-            TrustedIssuer { name: name.into(), revision, subjects: subjects.collect(), settings };
-        let before = self.issuer_fields(name);
-        let (text, digest) = issuer.text();
-        self.issuers.insert(name.into(), Arc::new(issuer));
-        self.record_issuer(entry, actor, AdminAction::IssuerPut, name, before);
-        self.record_text(entry, "issuer", &digest, &text);
-        let changed = true;
-        Ok(CommandResult::Put { revision, changed })
-    }
-
-    fn record_issuer(
-        &self,
-        entry: &mut Entry,
-        actor: &str,
-        action: AdminAction,
-        name: &str,
-        before: DescribedFields,
-    ) {
-        entry.touch(Row::Issuer(name.into()));
-        let change = AdminChange {
-            actor,
-            action,
-            target: name,
-            name,
-            revision: self.issuer(name).map_or(0, |issuer| issuer.revision),
-            before: None,
-            after: None,
-        };
-        self.described_change(entry, &(before, self.issuer_fields(name)), &change);
-    }
-
-    pub(crate) fn issuer_fields(&self, name: &str) -> DescribedFields {
-        let Some(issuer) = self.issuer(name) else {
+    pub(crate) fn fields(&self, name: &str) -> DescribedFields {
+        let Some(issuer) = self.get(name) else {
             return DescribedFields::new();
         };
         let settings = &issuer.settings;
@@ -271,5 +157,140 @@ impl State {
             ("rules", settings.rules.len().to_string()),
             ("digest", hex(&issuer.text().1)),
         ])
+    }
+}
+
+impl State {
+    /// The unrevoked grant with this name, if it was created for this issuer.
+    #[must_use]
+    pub fn issuer_grant(&self, issuer: &str, name: &str) -> Option<&Grant> {
+        self.grants.by_label(name).filter(|grant| grant.issuer() == Some(issuer))
+    }
+
+    /// The user whose personal credentials a grant's calls may use. The owner of a grant for an
+    /// issuer is only responsible for it: the caller never acts as that user.
+    #[must_use]
+    pub fn acting_user<'s>(&'s self, grant: &'s Grant) -> Option<&'s str> {
+        let is_personal = self.token_holder(grant).issuer().is_none();
+        if is_personal { grant.owner.as_deref() } else { None }
+    }
+
+    /// Checks that a proof still holds, for a grant or one of its parts.
+    pub fn check_proof(
+        &self,
+        proof: &IssuerProof,
+        grant: &Grant,
+        now: Micros,
+    ) -> Result<(), Unauthorised> {
+        let issuer = self.issuers.get(&proof.issuer);
+        let since = issuer.and_then(|issuer| issuer.subjects.get(&proof.subject));
+        if self.token_holder(grant).issuer() != Some(&proof.issuer) {
+            Err(Unauthorised::Unknown)
+        } else if since.is_none_or(|since| proof.revision < *since) {
+            Err(Unauthorised::Revoked)
+        } else if now >= proof.until {
+            Err(Unauthorised::Expired)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// As [`Self::check_proof`], at admission. A grant for an issuer needs a proof.
+    pub(crate) fn check_caller(
+        &self,
+        proof: Option<&IssuerProof>,
+        grant: &GrantId,
+        now: Micros,
+    ) -> Result<(), Unauthorised> {
+        if proof.is_none() && self.issuers.rows.is_empty() {
+            return Ok(());
+        }
+        let grant = self.grants.get(grant).ok_or(Unauthorised::Unknown)?;
+        match proof {
+            Some(proof) => self.check_proof(proof, grant, now),
+            None if self.token_holder(grant).issuer().is_some() => Err(Unauthorised::Unknown),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn issuer_command(
+        &mut self,
+        entry: &mut Entry,
+        command: IssuerCommand,
+    ) -> CommandStepResult {
+        match command {
+            IssuerCommand::Put { actor, name, settings, expected } => {
+                self.issuer_put(entry, &actor, &name, settings, expected)
+            }
+            IssuerCommand::Remove { actor, name } => {
+                within("actor", actor.len(), limits::NAME_BYTES)?;
+                let before = self.issuers.fields(&name);
+                self.issuers.rows.remove(entry, &name).ok_or(CommandResult::NotFound)?;
+                self.record_issuer(entry, &actor, AdminAction::IssuerRemove, &name, before);
+                Ok(DONE)
+            }
+            IssuerCommand::List(list, proof) => Ok(self.record_list(entry, &list, Some(&proof))),
+        }
+    }
+
+    fn issuer_put(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        name: &str,
+        settings: IssuerSettings,
+        expected: u64,
+    ) -> CommandStepResult {
+        within("actor", actor.len(), limits::NAME_BYTES)?;
+        within("name", name.len(), limits::ISSUER_NAME_BYTES)?;
+        within("rules", settings.rules.len(), limits::ISSUER_RULES)?;
+        let bytes = serde_json::to_vec(&settings).map_or(usize::MAX, |json| json.len());
+        within("issuer", bytes, limits::ISSUER_BYTES)?;
+        let old = self.issuers.get(name);
+        let revision = old.map_or(0, |old| old.revision);
+        if old.is_some_and(|old| old.settings == settings) {
+            let changed = false;
+            return Ok(CommandResult::Put { revision, changed });
+        }
+        if expected != revision {
+            return Err(CommandResult::Conflict { revision });
+        }
+        if old.is_none() && self.is_full(Bound::Issuers) {
+            return Err(self.full(Bound::Issuers));
+        }
+        let revision = self.next_index(entry);
+        let subjects = settings.rules.iter().map(|rule| {
+            let kept = old.and_then(|old| old.keeps(&rule.subject, &settings));
+            (rule.subject.clone(), kept.unwrap_or(revision))
+        });
+        let issuer =
+            TrustedIssuer { name: name.into(), revision, subjects: subjects.collect(), settings };
+        let before = self.issuers.fields(name);
+        let (text, digest) = issuer.text();
+        self.issuers.rows.insert(entry, name.into(), Arc::new(issuer));
+        self.record_issuer(entry, actor, AdminAction::IssuerPut, name, before);
+        self.record_text(entry, "issuer", &digest, &text);
+        let changed = true;
+        Ok(CommandResult::Put { revision, changed })
+    }
+
+    fn record_issuer(
+        &self,
+        entry: &mut Entry,
+        actor: &str,
+        action: AdminAction,
+        name: &str,
+        before: DescribedFields,
+    ) {
+        let change = AdminChange {
+            actor,
+            action,
+            target: name,
+            name,
+            revision: self.issuers.get(name).map_or(0, |issuer| issuer.revision),
+            before: None,
+            after: None,
+        };
+        self.described_change(entry, &(before, self.issuers.fields(name)), &change);
     }
 }

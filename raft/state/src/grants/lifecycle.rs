@@ -16,18 +16,21 @@ use crate::command::{
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::errors::TeamFault;
+use crate::grants::indexes::GrantTable;
 use crate::rows::{FormerToken, Grant, Row};
 use crate::{State, limits};
 
-impl State {
+impl GrantTable {
     /// The unrevoked grants whose names sort after `name`, ordered by name.
-    pub fn grants_after(&self, name: &str) -> impl Iterator<Item = &Grant> {
+    pub fn after_label(&self, name: &str) -> impl Iterator<Item = &Grant> {
         let later = self
-            .grant_labels
+            .by_label
             .range::<str, _>((core::ops::Bound::Excluded(name), core::ops::Bound::Unbounded));
-        later.filter_map(|(_, id)| self.grants.get(id))
+        later.filter_map(|(_, id)| self.rows.get(id))
     }
+}
 
+impl State {
     /// `options` are those of a new grant. An existing one keeps its own.
     pub(crate) fn grant_put(
         &mut self,
@@ -38,23 +41,23 @@ impl State {
         if let Err(rejection) = check(&put) {
             return CommandResult::Rejected(rejection);
         }
-        let known = put.policy.as_ref().is_none_or(|name| self.policies.contains_key(name));
+        let known = put.policy.as_ref().is_none_or(|name| self.policies.get(name).is_some());
         let is_for_all = put.server == ServerId::ALL && put.policy.is_none();
-        let has_server =
-            self.servers.contains_key(&put.server) || (is_for_all && self.version() >= GRANT_PARTS);
+        let has_server = self.servers.get(&put.server).is_some()
+            || (is_for_all && self.version() >= GRANT_PARTS);
         if !known || !has_server {
             return CommandResult::NotFound;
         }
-        if put.policy.as_ref().is_some_and(|name| !self.may_use_policy(put.server, name)) {
+        if put.policy.as_ref().is_some_and(|name| !self.teams.may_use_policy(put.server, name)) {
             return TeamFault::ForeignPolicy.into();
         }
         if self.version() >= GARBAGE_COLLECTION
             && self.is_full(Bound::Grants)
-            && !self.grants.contains_key(&put.grant)
+            && !self.grants.rows.contains_key(&put.grant)
         {
             self.forget_grants(entry, entry.t, 1);
         }
-        let old = self.grants.get(&put.grant);
+        let old = self.grants.rows.get(&put.grant);
         let revision = old.map_or(0, |grant| grant.revision);
         let revoked = old.is_some_and(|grant| grant.revoked_at.is_some());
         let changes_issuer = old.is_some_and(|grant| {
@@ -64,7 +67,7 @@ impl State {
         if revoked || changes_issuer || put.expected != revision || self.breaks_parts(&put) {
             return CommandResult::Conflict { revision };
         }
-        let holder = self.grant_labels.get(&put.label);
+        let holder = self.grants.by_label.get(&put.label);
         if let Some(grant) = holder.filter(|id| **id != put.grant).copied() {
             return CommandResult::LabelTaken { grant };
         }
@@ -99,7 +102,7 @@ impl State {
         }
         grant.revision = revision.saturating_add(1);
         if revision == 0 {
-            self.forget_removal(entry, RemovedAccess::Grant(grant.label.clone()));
+            self.access.forget_removal(entry, &RemovedAccess::Grant(grant.label.clone()));
             self.forget_server_removal(entry, &grant, grant.server);
         }
         self.grant_change(entry, &put.actor, AdminAction::GrantPut, grant)
@@ -118,7 +121,7 @@ impl State {
         if rotate.overlap_until.0 > latest {
             return CommandResult::Rejected(Rejection::Expires);
         }
-        let Some(old) = self.grants.get(&rotate.grant) else {
+        let Some(old) = self.grants.rows.get(&rotate.grant) else {
             return CommandResult::NotFound;
         };
         let revision = old.revision;
@@ -149,7 +152,7 @@ impl State {
         id: GrantId,
         expected: Option<u64>,
     ) -> CommandResult {
-        let Some(old) = self.grants.get(&id) else {
+        let Some(old) = self.grants.rows.get(&id) else {
             return CommandResult::NotFound;
         };
         if old.revoked_at.is_some() {
@@ -194,7 +197,7 @@ impl State {
         let before = self.row_digest(&row);
         let is_active = grant.revoked_at.is_none();
         self.void_requests_if_expired(entry, id);
-        let former = self.insert_grant(grant);
+        let former = self.grants.insert(entry, grant);
         if is_active {
             self.register_grant(entry, id);
         }
@@ -203,7 +206,6 @@ impl State {
         }
         self.void_outdated_requests_of(entry, id);
         let after = self.row_digest(&row);
-        entry.touch(row);
         let target = &text::grant(&id);
         let name = &name;
         self.described_change(
@@ -212,7 +214,7 @@ impl State {
             &AdminChange { actor, action, target, name, revision, before, after },
         );
         if let Some(former) = former
-            && self.has_parts(&id)
+            && self.parts.has_parts(&id)
         {
             self.update_parts(entry, actor, &former);
         }

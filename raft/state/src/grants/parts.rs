@@ -22,8 +22,9 @@ use crate::audit::{describe, text};
 use crate::command::{GrantId, GrantPut, NewPart, PartCommand, RELEASE_1_2, ServerId, TokenHash};
 use crate::effects::{Bound, CommandResult, Unauthorised};
 use crate::errors::TeamFault;
-use crate::rows::{Grant, Row};
-use crate::table::{InlineTable, StateTable};
+use crate::rows::encoding::raw_key;
+use crate::rows::{Grant, Rows, row, table};
+use crate::table::InlineTable;
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// The placeholder token hash of a further part. No token hashes to it.
@@ -49,27 +50,46 @@ impl GrantParts {
 
 /// The rows, and an index of them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct PartTables {
-    pub(crate) rows: StateTable<GrantId, GrantParts>,
+pub struct PartTables {
+    rows: Rows<row::Parts>,
     parent_of: InlineTable<GrantId, GrantId>,
 }
 
+table! {
+    Parts: GrantId => GrantParts, in parts.rows;
+    key: b"Y" + raw_key;
+    codec: value(|parts| parts.grant);
+    kind: Grant;
+    archive: WriteOnce;
+    insert: |state, entry, _, parts| state.parts.insert(entry, parts);
+    topics: |state, id, changed| state.add_grant_topics(*id, changed);
+}
+
 impl PartTables {
-    pub(crate) fn insert(&mut self, row: GrantParts) -> Row {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, row: GrantParts) {
         let grant = row.grant;
-        self.remove(&grant);
+        self.remove(entry, &grant);
         let others = row.parts.iter().filter(|(_, part)| *part != grant);
         self.parent_of.extend(others.map(|(_, part)| (*part, grant)));
-        self.rows.insert(grant, row);
-        Row::Parts(grant)
+        self.rows.insert(entry, grant, row);
     }
 
-    fn remove(&mut self, grant: &GrantId) -> Option<GrantParts> {
-        let old = self.rows.remove(grant)?;
+    fn remove(&mut self, entry: &mut Entry, grant: &GrantId) -> Option<GrantParts> {
+        let old = self.rows.remove(entry, grant)?;
         for (_, part) in &old.parts {
             self.parent_of.remove(part);
         }
         Some(old)
+    }
+
+    pub(crate) fn get(&self, grant: &GrantId) -> Option<&GrantParts> {
+        self.rows.get(grant)
+    }
+
+    /// Whether a server was ever added to the grant, or removed from it.
+    #[must_use]
+    pub fn has_parts(&self, grant: &GrantId) -> bool {
+        self.rows.contains_key(grant)
     }
 }
 
@@ -118,7 +138,7 @@ impl State {
     /// The grant that has this one as a further part.
     #[must_use]
     pub fn parent_of(&self, part: &GrantId) -> Option<&Grant> {
-        self.grant(self.parts.parent_of.get(part)?)
+        self.grants.get(self.parts.parent_of.get(part)?)
     }
 
     /// The grant whose token authenticates calls under `grant`: its parent for a part, or else
@@ -136,10 +156,10 @@ impl State {
         grant: &'s Grant,
     ) -> impl Iterator<Item = (Cow<'s, str>, &'s Grant)> {
         let row = self.parts.rows.get(&grant.id);
-        let server = if row.is_none() { self.server(&grant.server) } else { None };
+        let server = if row.is_none() { self.servers.get(&grant.server) } else { None };
         let own = server.map(|server| (default_prefix(&server.name), grant));
         let listed = row.into_iter().flat_map(|row| &row.parts);
-        let listed = listed.filter_map(|(prefix, id)| Some((prefix.into(), self.grant(id)?)));
+        let listed = listed.filter_map(|(prefix, id)| Some((prefix.into(), self.grants.get(id)?)));
         own.into_iter().chain(listed.filter(|(_, part)| part.revoked_at == grant.revoked_at))
     }
 
@@ -147,18 +167,18 @@ impl State {
     #[must_use]
     pub fn part_named<'s>(&'s self, grant: &'s Grant, prefix: &str) -> Option<&'s Grant> {
         let Some(row) = self.parts.rows.get(&grant.id) else {
-            let server = self.server(&grant.server)?;
+            let server = self.servers.get(&grant.server)?;
             return (default_prefix(&server.name) == prefix).then_some(grant);
         };
         let named = row.parts.iter().filter(|(name, _)| name == prefix);
-        let mut named = named.filter_map(|(_, id)| self.grant(id));
+        let mut named = named.filter_map(|(_, id)| self.grants.get(id));
         named.find(|part| part.revoked_at.is_none())
     }
 
     /// The IDs in the audit records of a grant with a token: its own, and those of its present and
     /// former parts.
     pub fn ids_under(&self, grant: GrantId) -> impl Iterator<Item = GrantId> {
-        let has_token = self.grant(&grant).is_some_and(Grant::has_token);
+        let has_token = self.grants.get(&grant).is_some_and(Grant::has_token);
         let row = if has_token { self.parts.rows.get(&grant) } else { None };
         let parts = row.into_iter().flat_map(|row| &row.parts).map(|(_, id)| *id);
         core::iter::once(grant).chain(parts.filter(move |id| *id != grant))
@@ -168,19 +188,13 @@ impl State {
     pub(crate) fn highest_part_count(&self) -> usize {
         self.parts.rows.values().fold(0, |most, row| {
             // A row also lists removed parts, but only a longer one can have more present ones.
-            let grant = (row.parts.len() > most).then(|| self.grant(&row.grant)).flatten();
+            let grant = (row.parts.len() > most).then(|| self.grants.get(&row.grant)).flatten();
             grant.map_or(most, |grant| self.parts_of(grant).count().max(most))
         })
     }
 
     fn has_day_keys(&self, grant: GrantId) -> bool {
-        self.days_with_keys(grant).next().is_some()
-    }
-
-    /// Whether a server was ever added to the grant, or removed from it.
-    #[must_use]
-    pub fn has_parts(&self, grant: &GrantId) -> bool {
-        self.parts.rows.contains_key(grant)
+        self.day_keys.days_with_keys(grant).next().is_some()
     }
 
     pub(crate) fn part_command(
@@ -204,7 +218,7 @@ impl State {
 
     /// Returns the grant and its parts row, if an administrator can change the grant's servers.
     fn parts_to_change(&self, id: GrantId) -> Result<(Grant, GrantParts), CommandResult> {
-        let grant = self.grant(&id).ok_or(CommandResult::NotFound)?;
+        let grant = self.grants.get(&id).ok_or(CommandResult::NotFound)?;
         if grant.revoked_at.is_some() || !grant.has_token() {
             return Err(conflict(grant));
         }
@@ -213,7 +227,7 @@ impl State {
             parts: self.parts_of(grant).map(|(name, _)| (name.into(), id)).collect(),
         };
         let mut row = self.parts.rows.get(&id).cloned().unwrap_or_else(own);
-        row.parts.retain(|(_, part)| self.grant(part).is_some() || self.has_day_keys(*part));
+        row.parts.retain(|(_, part)| self.grants.get(part).is_some() || self.has_day_keys(*part));
         Ok((grant.clone(), row))
     }
 
@@ -240,7 +254,7 @@ impl State {
         let fits = if is_own {
             grant.server == new.server
         } else {
-            self.grant(&new.id).is_none() && !self.parts.parent_of.contains_key(&new.id)
+            self.grants.get(&new.id).is_none() && !self.parts.parent_of.contains_key(&new.id)
         };
         if !fits
             || !is_prefix(&prefix)
@@ -249,11 +263,11 @@ impl State {
         {
             return Err(conflict(&grant));
         }
-        let has_policy = new.policy.iter().all(|name| self.policy(name).is_some());
-        if !has_policy || self.server(&new.server).is_none() {
+        let has_policy = new.policy.iter().all(|name| self.policies.get(name).is_some());
+        if !has_policy || self.servers.get(&new.server).is_none() {
             return Err(CommandResult::NotFound);
         }
-        if new.policy.as_ref().is_some_and(|name| !self.may_use_policy(new.server, name)) {
+        if new.policy.as_ref().is_some_and(|name| !self.teams.may_use_policy(new.server, name)) {
             return Err(TeamFault::ForeignPolicy.into());
         }
         if others.len() >= self.limit(Bound::GrantServers).max
@@ -265,7 +279,7 @@ impl State {
         let before = self.endpoint_fields(&grant);
         if !is_own {
             within("label", label.len(), limits::NAME_BYTES)?;
-            if let Some(holder) = self.grant_by_label(&label) {
+            if let Some(holder) = self.grants.by_label(&label) {
                 return Err(CommandResult::LabelTaken { grant: holder.id });
             }
             if self.is_full(Bound::Grants) {
@@ -275,7 +289,7 @@ impl State {
         row.parts.retain(|(_, part)| *part != new.id);
         row.parts.push((prefix, new.id));
         row.parts.sort();
-        entry.touch(self.parts.insert(row));
+        self.parts.insert(entry, row);
         self.forget_server_removal(entry, &grant, new.server);
         if is_own {
             return Ok(self.record_endpoint(entry, actor, &grant, before));
@@ -312,7 +326,7 @@ impl State {
         }
         // The grant keeps its token, and only stops being a part.
         row.parts.retain(|(_, part)| *part != id);
-        entry.touch(self.parts.insert(row));
+        self.parts.insert(entry, row);
         (grant.server, grant.policy) = (ServerId::ALL, None);
         grant.revision = grant.revision.saturating_add(1);
         Ok(self.grant_change(entry, actor, AdminAction::GrantPut, grant))
@@ -327,11 +341,11 @@ impl State {
         allowed: Vec<NewPart>,
     ) -> CommandStepResult {
         within("servers", allowed.len(), self.limit(Bound::GrantServers).max)?;
-        if !self.are_rules(rules) {
+        if !self.sso_rules.has_revision(rules) {
             return Err(CommandResult::Stale);
         }
         let id = self.sso_user_grant(entry, owner, ServerId::ALL, new, None)?;
-        let grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
+        let grant = self.grants.get(&id).ok_or(CommandResult::NotFound)?.clone();
         let mut ids = Vec::new();
         let mut refusal = None;
         for part in allowed {
@@ -363,13 +377,13 @@ impl State {
         server: ServerId,
         is_part: bool,
     ) {
-        let of = |server| self.grant(self.sso_user(user)?.grants.get(&server)?);
+        let of = |server| self.grants.get(self.sso_user(user)?.grants.get(&server)?);
         let Some(all) = of(ServerId::ALL).filter(|it| it.revoked_at.is_none()).cloned() else {
             return;
         };
         let others = self.parts_of(&all).map(|(_, part)| part).filter(|it| it.server != server);
         // A hooks server needs a sign-in of its own.
-        let is_mcp = self.server(&server).is_some_and(|it| !it.upstream.is_hooks());
+        let is_mcp = self.servers.get(&server).is_some_and(|it| !it.upstream.is_hooks());
         let parts = others.chain(if is_part && is_mcp { of(server) } else { None });
         let most = self.limit(Bound::GrantServers).max;
         let ids = parts.take(most).map(|it| (it.id, it.server)).collect();
@@ -396,7 +410,7 @@ impl State {
             return Ok(UNCHANGED);
         }
         let before = self.endpoint_fields(grant);
-        entry.touch(self.parts.insert(GrantParts { grant: id, parts }));
+        self.parts.insert(entry, GrantParts { grant: id, parts });
         applied(self.record_endpoint(entry, GATEWAY_ACTOR, grant, before))?;
         Ok(DONE)
     }
@@ -404,7 +418,7 @@ impl State {
     /// Picks an unused prefix. An SSO grant's prefixes are automatic, so on a collision the end of
     /// the server's ID is appended.
     fn free_prefix(&self, taken: &[(String, GrantId)], server: ServerId) -> Option<String> {
-        let usual = default_prefix(&self.server(&server)?.name).into_owned();
+        let usual = default_prefix(&self.servers.get(&server)?.name).into_owned();
         let head = usual.get(..9).unwrap_or(&usual);
         let other = format!("{head}-{}", hex(server.0.last_chunk::<3>()?));
         let is_free = |prefix: &String| taken.iter().all(|(name, _)| name != prefix);
@@ -436,7 +450,7 @@ impl State {
 
     /// Whether `put` would separate a part from its grant. Of a part only the policy can change.
     pub(crate) fn breaks_parts(&self, put: &GrantPut) -> bool {
-        let Some(old) = self.grant(&put.grant) else {
+        let Some(old) = self.grants.get(&put.grant) else {
             return put.token == PART_TOKEN;
         };
         let is_moved = (&old.label, old.server) != (&put.label, put.server);
@@ -445,13 +459,13 @@ impl State {
                 || (old.token, &old.owner) != (put.token, &put.owner)
                 || (old.not_before, old.expires) != (put.not_before, put.expires);
         }
-        is_moved && old.has_token() && self.has_parts(&old.id)
+        is_moved && old.has_token() && self.parts.has_parts(&old.id)
     }
 
     /// Propagates a grant's revocation, owner, expiry or new token to its parts. Their new
     /// revisions make calls that were evaluated earlier stale.
     pub(crate) fn update_parts(&mut self, entry: &mut Entry, actor: &str, old: &Grant) {
-        let Some(grant) = self.grant(&old.id).cloned() else {
+        let Some(grant) = self.grants.get(&old.id).cloned() else {
             return;
         };
         let terms = |one: &Grant| (one.token, one.owner.clone(), one.not_before, one.expires);
@@ -470,16 +484,14 @@ impl State {
 
     /// Removes a deleted grant from the parts tables.
     pub(crate) fn forget_parts(&mut self, entry: &mut Entry, id: GrantId) {
-        if self.parts.remove(&id).is_some() {
-            entry.touch(Row::Parts(id));
-        }
+        self.parts.remove(entry, &id);
         let parent = self.parts.parent_of.get(&id).copied();
         if let Some(parent) = parent
             && !self.has_day_keys(id)
-            && let Some(mut row) = self.parts.remove(&parent)
+            && let Some(mut row) = self.parts.remove(entry, &parent)
         {
             row.parts.retain(|(_, part)| *part != id);
-            entry.touch(self.parts.insert(row));
+            self.parts.insert(entry, row);
         }
     }
 }

@@ -41,16 +41,16 @@ impl State {
     fn reviewed_fields(&self, access: &ReviewedAccess) -> Option<DescribedFields> {
         let (mut fields, policy) = match access {
             ReviewedAccess::Grant(id) => {
-                let grant = self.grant(id).filter(|it| it.revoked_at.is_none())?;
-                let server = self.server(&grant.server)?;
+                let grant = self.grants.get(id).filter(|it| it.revoked_at.is_none())?;
+                let server = self.servers.get(&grant.server)?;
                 let mut fields = self.grant_fields(id);
                 let left_out = ["old_token_until", "status", "certificate", "networks"];
                 fields.retain(|(name, _)| !left_out.contains(name));
-                fields.extend(self.binding_fields(&self.token_holder(grant).id));
+                fields.extend(self.senders.binding_fields(&self.token_holder(grant).id));
                 fields.push(("server_revision", server.revision.to_string()));
                 // The issuer's rules decide which workloads use the grant.
                 let issuer = self.token_holder(grant).issuer();
-                let issuer = issuer.and_then(|name| self.issuer(name));
+                let issuer = issuer.and_then(|name| self.issuers.get(name));
                 fields.extend(issuer.map(|it| ("issuer_revision", it.revision.to_string())));
                 (fields, grant.policy.as_ref())
             }
@@ -63,16 +63,16 @@ impl State {
                 (fields, None)
             }
             ReviewedAccess::SsoRule { summary, policy, .. } => {
-                let revision = self.sign_in_rules()?.revision.to_string();
+                let revision = self.sso_rules.get()?.revision.to_string();
                 let fields = [("rule", summary.clone()), ("rules_revision", revision)];
                 let mut fields = Vec::from(fields);
-                let scim = self.scim_setting().filter(|it| it.is_enabled && !it.groups.is_empty());
+                let scim = self.scim.setting().filter(|it| it.is_enabled && !it.groups.is_empty());
                 let mapping = scim.map(|it| hex(&Sha256::digest(encode(&it.groups))));
                 fields.extend(mapping.map(|digest| ("scim_digest", digest)));
                 (fields, policy.as_ref())
             }
         };
-        let policy = policy.and_then(|name| self.policy(name));
+        let policy = policy.and_then(|name| self.policies.get(name));
         fields.extend(policy.map(|policy| ("policy_digest", hex(&policy.digest.0))));
         fields.retain(|(_, value)| !value.is_empty());
         Some(fields)
@@ -82,7 +82,7 @@ impl State {
     #[must_use]
     pub fn is_own_access(&self, user: &str, access: &ReviewedAccess) -> bool {
         let owner = match access {
-            ReviewedAccess::Grant(id) => self.grant(id).and_then(|grant| grant.owner.as_ref()),
+            ReviewedAccess::Grant(id) => self.grants.get(id).and_then(|grant| grant.owner.as_ref()),
             ReviewedAccess::Role(owner) => Some(owner),
             ReviewedAccess::SsoRule { .. } => None,
         };

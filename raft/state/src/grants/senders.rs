@@ -4,8 +4,6 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
-
 use tollbook_audit::actions::AdminAction;
 
 use crate::apply_helpers::{CommandStepResult, DONE, within};
@@ -13,90 +11,91 @@ use crate::audit::entry::Entry;
 use crate::command::{GrantId, SenderBinding, SenderCommand, SignInAssertion, SignInId, UsedProof};
 use crate::effects::{Bound, CommandResult};
 use crate::errors::SystemLimit;
-use crate::rows::{Row, SenderRow};
-use crate::table::{KeyTable, StateTable};
+use crate::rows::encoding::raw_key;
+use crate::rows::{InlineRows, Rows, row, table};
+use crate::topics::Topic;
 use crate::{State, limits};
 
+/// What the senders of tokens must prove.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct SenderTables {
-    bindings: StateTable<GrantId, SenderBinding>,
-    keys: StateTable<SignInId, String>,
-    pub(crate) proofs: KeyTable<UsedProof>,
-    assertions: StateTable<SignInId, SignInAssertion>,
+pub struct SenderTables {
+    bindings: Rows<row::Binding>,
+    keys: Rows<row::SignInKey>,
+    proofs: InlineRows<row::Proof>,
+    assertions: Rows<row::Assertion>,
 }
 
-/// A row's stored value. New variants go at the end.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum StoredSender {
-    Binding(GrantId, SenderBinding),
-    Key(SignInId, String),
-    Proof(UsedProof),
-    Assertion(SignInId, SignInAssertion),
+table! {
+    Binding: GrantId => SenderBinding, in senders.bindings;
+    key: b"1b" + raw_key;
+    codec: tagged_pair(0);
+    kind: Grant;
+    archive: WriteOnce;
+    topics: |state, id, changed| state.add_grant_topics(*id, changed);
+}
+
+table! {
+    SignInKey: SignInId => String, in senders.keys;
+    key: b"1k" + raw_key;
+    codec: tagged_pair(1);
+    kind: Session;
+    archive: Elsewhere;
+    topics: |_, id, changed| changed.insert(Topic::SignIn(*id));
+}
+
+table! {
+    Proof: UsedProof => (), in senders.proofs;
+    key: b"1p" + |proof, bytes| [&bytes[..], &proof.until.0.to_be_bytes(), &proof.hash].concat();
+    codec: tagged_pair(2);
+    kind: Session;
+    archive: Elsewhere;
+}
+
+table! {
+    Assertion: SignInId => SignInAssertion, in senders.assertions;
+    key: b"1a" + raw_key;
+    codec: tagged_pair(3);
+    kind: Session;
+    archive: Elsewhere;
+    topics: |_, id, changed| changed.insert(Topic::SignIn(*id));
 }
 
 impl SenderTables {
-    pub(crate) fn insert(&mut self, stored: StoredSender) -> Row {
-        Row::Sender(match stored {
-            StoredSender::Binding(grant, binding) => {
-                self.bindings.insert(grant, binding);
-                SenderRow::Binding(grant)
-            }
-            StoredSender::Key(id, key) => {
-                self.keys.insert(id, key);
-                SenderRow::Key(id)
-            }
-            StoredSender::Proof(proof) => {
-                self.proofs.insert(proof);
-                SenderRow::Proof(proof)
-            }
-            StoredSender::Assertion(id, assertion) => {
-                self.assertions.insert(id, assertion);
-                SenderRow::Assertion(id)
-            }
-        })
+    pub(crate) fn remove_binding(&mut self, entry: &mut Entry, grant: GrantId) {
+        self.bindings.remove(entry, &grant);
     }
 
-    pub(crate) fn get(&self, row: SenderRow) -> Option<StoredSender> {
-        Some(match row {
-            SenderRow::Binding(id) => StoredSender::Binding(id, self.bindings.get(&id)?.clone()),
-            SenderRow::Key(id) => StoredSender::Key(id, self.keys.get(&id)?.clone()),
-            SenderRow::Proof(proof) => {
-                self.proofs.contains(&proof).then_some(StoredSender::Proof(proof))?
-            }
-            SenderRow::Assertion(id) => {
-                StoredSender::Assertion(id, self.assertions.get(&id)?.clone())
-            }
-        })
+    pub(crate) fn share_binding(&mut self, from: &Self, grant: GrantId) {
+        self.bindings.share(&from.bindings, &grant);
     }
 
-    pub(crate) fn remove(&mut self, entry: &mut Entry, row: SenderRow) {
-        let existed = match row {
-            SenderRow::Binding(grant) => self.bindings.remove(&grant).is_some(),
-            SenderRow::Key(id) => self.keys.remove(&id).is_some(),
-            SenderRow::Proof(proof) => self.proofs.remove(&proof),
-            SenderRow::Assertion(id) => self.assertions.remove(&id).is_some(),
-        };
-        if existed {
-            entry.touch(Row::Sender(row));
+    /// Stores what a sign-in that began with an assertion depends on.
+    pub(crate) fn insert_asserted(
+        &mut self,
+        entry: &mut Entry,
+        id: SignInId,
+        key: Option<String>,
+        assertion: SignInAssertion,
+    ) {
+        if let Some(key) = key {
+            self.keys.insert(entry, id, key);
         }
+        self.assertions.insert(entry, id, assertion);
     }
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        let bindings = self.bindings.keys().copied().map(SenderRow::Binding);
-        let keys = self.keys.keys().copied().map(SenderRow::Key);
-        let proofs = self.proofs.iter().copied().map(SenderRow::Proof);
-        let assertions = self.assertions.keys().copied().map(SenderRow::Assertion);
-        bindings.chain(keys).chain(proofs).chain(assertions).map(Row::Sender)
+    pub(crate) fn remove_sign_in(&mut self, entry: &mut Entry, id: SignInId) {
+        self.keys.remove(entry, &id);
+        self.assertions.remove(entry, &id);
     }
 
     /// Removes a few of the proofs that have expired.
     pub(crate) fn forget_proofs(&mut self, entry: &mut Entry) {
         for _ in 0..limits::FORGET_PROOFS {
-            let first = self.proofs.first().copied();
+            let first = self.proofs.first_key_value().map(|(proof, ())| *proof);
             let Some(expired) = first.filter(|proof| proof.until <= entry.t) else {
                 return;
             };
-            self.remove(entry, SenderRow::Proof(expired));
+            self.proofs.remove(entry, &expired);
         }
     }
 
@@ -109,43 +108,50 @@ impl SenderTables {
         self.forget_proofs(entry);
         // Reject expired proofs by the replicated time, because they may have been removed from the
         // set.
-        if proof.until <= entry.t || self.proofs.contains(&proof) {
+        if proof.until <= entry.t || self.proofs.contains_key(&proof) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
         if self.proofs.len() >= limit.max {
             return Err(CommandResult::Full(limit));
         }
-        let row = self.insert(StoredSender::Proof(proof));
-        entry.touch(row);
+        self.proofs.insert(entry, proof, ());
         Ok(DONE)
     }
-}
 
-impl State {
     /// What the sender of this grant's own token must prove, if anything.
     #[must_use]
     pub fn binding(&self, grant: &GrantId) -> Option<&SenderBinding> {
-        self.senders.bindings.get(grant)
+        self.bindings.get(grant)
     }
 
     /// The thumbprint of the key without which this sign-in's tokens do not work.
     #[must_use]
     pub fn sign_in_key(&self, id: &SignInId) -> Option<&str> {
-        self.senders.keys.get(id).map(String::as_str)
+        self.keys.get(id).map(String::as_str)
     }
 
     /// What this sign-in depends on, if it began with an ID-JAG.
     #[must_use]
     pub fn sign_in_assertion(&self, id: &SignInId) -> Option<&SignInAssertion> {
-        self.senders.assertions.get(id)
+        self.assertions.get(id)
     }
 
     /// Whether this proof was used. It may have expired.
     #[must_use]
     pub fn has_used_proof(&self, proof: &UsedProof) -> bool {
-        self.senders.proofs.contains(proof)
+        self.proofs.contains_key(proof)
     }
 
+    pub(crate) fn binding_fields(&self, grant: &GrantId) -> Vec<(&'static str, String)> {
+        let binding = self.binding(grant).cloned().unwrap_or_default();
+        Vec::from([
+            ("certificate", binding.certificate.unwrap_or_default()),
+            ("networks", binding.networks.join(", ")),
+        ])
+    }
+}
+
+impl State {
     pub(crate) fn sender_command(
         &mut self,
         entry: &mut Entry,
@@ -158,8 +164,8 @@ impl State {
             SenderCommand::Redeem { key, id, proof, grant, terms } => {
                 within("key", key.len(), limits::NAME_BYTES)?;
                 let result = self.redeem(entry, id, proof, grant, terms)?;
-                if self.sign_in(&id).is_some() {
-                    entry.touch(self.senders.insert(StoredSender::Key(id, key)));
+                if self.sign_ins.get(&id).is_some() {
+                    self.senders.keys.insert(entry, id, key);
                 }
                 Ok(result)
             }
@@ -183,19 +189,19 @@ impl State {
         for network in &binding.networks {
             within("network", network.len(), limits::NAME_BYTES)?;
         }
-        let mut grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
+        let mut grant = self.grants.get(&id).ok_or(CommandResult::NotFound)?.clone();
         let revision = grant.revision;
         if grant.revoked_at.is_some() || !grant.has_token() {
             return Err(CommandResult::Conflict { revision });
         }
-        if self.binding(&id).cloned().unwrap_or_default() == binding {
+        if self.senders.binding(&id).cloned().unwrap_or_default() == binding {
             let changed = false;
             return Ok(CommandResult::Put { revision, changed });
         }
         let old = self.grant_fields(&id);
-        self.senders.remove(entry, SenderRow::Binding(id));
+        self.senders.remove_binding(entry, id);
         if !binding.is_empty() {
-            entry.touch(self.senders.insert(StoredSender::Binding(id, binding)));
+            self.senders.bindings.insert(entry, id, binding);
         }
         grant.revision = revision.saturating_add(1);
         let parts = self.parts_of(&grant).map(|(_, part)| part);
@@ -207,13 +213,5 @@ impl State {
             self.grant_change(entry, actor, AdminAction::GrantPut, part);
         }
         Ok(result)
-    }
-
-    pub(crate) fn binding_fields(&self, grant: &GrantId) -> Vec<(&'static str, String)> {
-        let binding = self.binding(grant).cloned().unwrap_or_default();
-        Vec::from([
-            ("certificate", binding.certificate.unwrap_or_default()),
-            ("networks", binding.networks.join(", ")),
-        ])
     }
 }

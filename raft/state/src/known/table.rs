@@ -9,19 +9,20 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::entry::Entry;
-use crate::codec::encode;
 use crate::command::{
     HolderKey, Label, Micros, SetHolder, ValueFingerprint, ValueHash, ValueSource,
 };
-use crate::rows::{KnownRow, Row};
-use crate::table::{InlineTable, KeyTable, StateTable};
+use crate::limits;
+use crate::rows::encoding::postcard_key;
+use crate::rows::{GroupedRows, Rows, row, table};
+use crate::table::{KeyTable, StateTable};
 use crate::times::{micros, micros_option};
-use crate::{State, limits};
 
 /// Words of the filter that are stored in one row.
 const BLOCK_WORDS: u16 = 32;
 
 type FilterBlock = [u64; BLOCK_WORDS as usize];
+type SetId = (SetHolder, Label);
 type ValueId = (SetHolder, Label, ValueHash);
 type StoredSet = StateTable<ValueHash, KnownValue>;
 
@@ -53,25 +54,44 @@ impl KnownValue {
     }
 }
 
-/// The value of a [`KnownRow`]. Append variants, never reorder.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum KnownRowValue {
-    Key(SetHolder, HolderKey),
-    Value(ValueId, KnownValue),
-    Supplied(SetHolder, u16, FilterBlock),
-}
-
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct KnownTables {
-    keys: StateTable<SetHolder, HolderKey>,
-    /// No set is empty.
-    sets: InlineTable<(SetHolder, Label), StoredSet>,
-    filters: StateTable<(SetHolder, u16), FilterBlock>,
+pub struct KnownTables {
+    keys: Rows<row::HolderKey>,
+    sets: GroupedRows<row::KnownValue, SetId, ValueHash>,
+    filters: Rows<row::Supplied>,
     by_end: KeyTable<(Micros, ValueId)>,
     /// The number of values in all sets.
     pub(crate) count: usize,
     /// Stands for every set that has no value.
     empty: StoredSet,
+}
+
+table! {
+    HolderKey: SetHolder => HolderKey, in known.keys;
+    key: b"=\x01\x00" + postcard_key;
+    codec: tagged_pair(0);
+    kind: KnownValue;
+    archive: Secret;
+}
+
+table! {
+    KnownValue: (SetId, ValueHash) => KnownValue, in known.sets;
+    key: b"=\x01\x01" + postcard_key;
+    codec: tagged_pair(1);
+    kind: KnownValue;
+    archive: Secret;
+    insert: |state, entry, ((holder, set), hash), value| {
+        state.known.insert(entry, (holder, set, hash), value);
+    };
+}
+
+// One row is one block of a filter.
+table! {
+    Supplied: (SetHolder, u16) => FilterBlock, in known.filters;
+    key: b"=\x01\x02" + postcard_key;
+    codec: tagged_pair(2);
+    kind: KnownValue;
+    archive: Secret;
 }
 
 impl KnownTables {
@@ -81,17 +101,15 @@ impl KnownTables {
         holders: &BTreeSet<SetHolder>,
         is_kept: impl Fn(&str) -> bool,
     ) -> Self {
-        let keys = holders.iter().filter_map(|holder| Some((*holder, *self.keys.get(holder)?)));
-        let sets = holders.iter().flat_map(|holder| {
-            let later = self.sets.range((*holder, Label::default())..);
-            later.take_while(move |((of, _), _)| of == holder)
-        });
-        let sets = sets.filter(|((_, name), _)| is_kept(name));
-        Self {
-            keys: keys.collect(),
-            sets: sets.map(|(id, set)| (id.clone(), set.clone())).collect(),
-            ..Self::default()
+        let mut part = Self::default();
+        for holder in holders {
+            part.keys.share(&self.keys, holder);
+            let later = self.sets.range((*holder, Label::default())..).map(|(set, _)| set);
+            for set in later.take_while(|(of, _)| of == holder).filter(|(_, name)| is_kept(name)) {
+                part.sets.share(&self.sets, set);
+            }
         }
+        part
     }
 
     pub(super) fn set_names(&self) -> impl Iterator<Item = &(SetHolder, Label)> {
@@ -101,37 +119,6 @@ impl KnownTables {
     /// The number of values in the largest set.
     pub(crate) fn highest_count(&self) -> usize {
         self.sets.values().map(StoredSet::len).max().unwrap_or(0)
-    }
-
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        let keys = self.keys.keys().copied().map(KnownRow::Key);
-        let values = self.starting_at(&FIRST_VALUE).map(|(id, _)| KnownRow::Value(id));
-        let blocks = self.filters.keys().map(|(holder, at)| KnownRow::Supplied(*holder, *at));
-        keys.chain(values).chain(blocks).map(Row::from)
-    }
-
-    pub(crate) fn value(&self, row: &KnownRow) -> Option<Vec<u8>> {
-        Some(encode(&match row.clone() {
-            KnownRow::Key(holder) => KnownRowValue::Key(holder, *self.keys.get(&holder)?),
-            KnownRow::Value(id) => {
-                let value = self.sets.get(&(id.0, id.1.clone()))?.get(&id.2)?;
-                KnownRowValue::Value(id, value.clone())
-            }
-            KnownRow::Supplied(holder, at) => {
-                KnownRowValue::Supplied(holder, at, *self.filters.get(&(holder, at))?)
-            }
-        }))
-    }
-
-    pub(crate) fn load(&mut self, value: KnownRowValue) -> Row {
-        match value {
-            KnownRowValue::Key(holder, key) => self.insert_key(holder, key),
-            KnownRowValue::Value(id, value) => self.insert(id, value),
-            KnownRowValue::Supplied(holder, at, block) => {
-                self.filters.insert((holder, at), block);
-                KnownRow::Supplied(holder, at).into()
-            }
-        }
     }
 
     pub(super) fn starting_at<'t>(
@@ -150,36 +137,29 @@ impl KnownTables {
         self.sets.is_empty()
     }
 
-    pub(super) fn insert_key(&mut self, holder: SetHolder, key: HolderKey) -> Row {
-        self.keys.insert(holder, key);
-        KnownRow::Key(holder).into()
+    pub(super) fn insert_key(&mut self, entry: &mut Entry, holder: SetHolder, key: HolderKey) {
+        self.keys.insert(entry, holder, key);
     }
 
-    pub(super) fn insert(&mut self, id: ValueId, value: KnownValue) -> Row {
-        self.take(&id);
+    pub(super) fn insert(&mut self, entry: &mut Entry, id: ValueId, value: KnownValue) {
+        self.remove(entry, &id);
         self.by_end.extend(value.until.map(|until| (until, id.clone())));
-        self.sets.get_or_default((id.0, id.1.clone())).insert(id.2, value);
+        let (holder, set, hash) = id;
+        self.sets.put_row(entry, ((holder, set), hash), value);
         self.count = self.count.saturating_add(1);
-        KnownRow::Value(id).into()
-    }
-
-    fn take(&mut self, id: &ValueId) -> Option<KnownValue> {
-        let name = (id.0, id.1.clone());
-        let set = self.sets.get_mut(&name)?;
-        let value = set.remove(&id.2)?;
-        if set.is_empty() {
-            self.sets.remove(&name);
-        }
-        if let Some(until) = value.until {
-            self.by_end.remove(&(until, id.clone()));
-        }
-        self.count = self.count.saturating_sub(1);
-        Some(value)
     }
 
     /// Returns whether the value was stored.
     pub(super) fn remove(&mut self, entry: &mut Entry, id: &ValueId) -> bool {
-        self.take(id).inspect(|_| entry.touch(KnownRow::Value(id.clone()).into())).is_some()
+        let (holder, set, hash) = id.clone();
+        let Some(value) = self.sets.remove(entry, ((holder, set), hash)) else {
+            return false;
+        };
+        if let Some(until) = value.until {
+            self.by_end.remove(&(until, id.clone()));
+        }
+        self.count = self.count.saturating_sub(1);
+        true
     }
 
     /// Removes all of a holder's values, and returns their number.
@@ -191,8 +171,7 @@ impl KnownTables {
 
     /// Deletes a holder's key, and everything that depends on it.
     pub(crate) fn erase(&mut self, entry: &mut Entry, holder: SetHolder) {
-        if self.keys.remove(&holder).is_some() {
-            entry.touch(KnownRow::Key(holder).into());
+        if self.keys.remove(entry, &holder).is_some() {
             self.clear(entry, holder);
         }
         self.clear_supplied(entry, holder);
@@ -230,11 +209,10 @@ impl KnownTables {
             all.filter(|it| holder != SetHolder::Shared && it.word < limits::SUPPLIED_WORDS)
         {
             let at = word / BLOCK_WORDS;
-            let block = self.filters.get_or_default((holder, at));
+            let block = self.filters.get_or_default(entry, (holder, at));
             if let Some(word) = block.get_mut(usize::from(word % BLOCK_WORDS)) {
                 *word |= bits;
             }
-            entry.touch(KnownRow::Supplied(holder, at).into());
         }
     }
 
@@ -253,38 +231,34 @@ impl KnownTables {
     }
 
     pub(super) fn clear_supplied(&mut self, entry: &mut Entry, holder: SetHolder) {
-        for ((_, at), _) in self.filters.remove_range((holder, 0)..=(holder, u16::MAX)) {
-            entry.touch(KnownRow::Supplied(holder, at).into());
-        }
+        self.filters.remove_range(entry, (holder, 0)..=(holder, u16::MAX));
     }
-}
 
-impl State {
     #[must_use]
     pub fn holder_key(&self, holder: SetHolder) -> Option<HolderKey> {
-        self.known.keys.get(&holder).copied()
+        self.keys.get(&holder).copied()
     }
 
     /// All holders that have a key. No other holder has values.
     pub fn holder_keys(&self) -> impl Iterator<Item = (SetHolder, HolderKey)> {
-        self.known.keys.iter().map(|(holder, key)| (*holder, *key))
+        self.keys.iter().map(|(holder, key)| (*holder, *key))
     }
 
     /// A holder's sets that have values, ordered by name.
     pub fn sets_of(&self, holder: SetHolder) -> impl Iterator<Item = (&Label, &StoredSet)> {
-        let all = self.known.sets.range((holder, Label::default())..);
+        let all = self.sets.range((holder, Label::default())..);
         all.map_while(move |((of, name), set)| (*of == holder).then_some((name, set)))
     }
 
     /// The values of one set. Some may have just expired.
     #[must_use]
-    pub fn known_values(&self, holder: SetHolder, set: &str) -> &StoredSet {
-        self.known.sets.get(&(holder, Label::new(set))).unwrap_or(&self.known.empty)
+    pub fn values_of(&self, holder: SetHolder, set: &str) -> &StoredSet {
+        self.sets.get(&(holder, Label::new(set))).unwrap_or(&self.empty)
     }
 
     #[must_use]
-    pub fn is_known(&self, holder: SetHolder, set: &str, hash: &ValueHash, now: Micros) -> bool {
-        self.known_values(holder, set).get(hash).is_some_and(|value| value.is_active(now))
+    pub fn contains(&self, holder: SetHolder, set: &str, hash: &ValueHash, now: Micros) -> bool {
+        self.values_of(holder, set).get(hash).is_some_and(|value| value.is_active(now))
     }
 
     /// Whether an agent of the holder may have supplied a value with this fingerprint.
@@ -294,7 +268,7 @@ impl State {
         holder: SetHolder,
         ValueFingerprint { word, bits }: ValueFingerprint,
     ) -> bool {
-        let block = self.known.filters.get(&(holder, word / BLOCK_WORDS));
+        let block = self.filters.get(&(holder, word / BLOCK_WORDS));
         let stored = block.and_then(|block| block.get(usize::from(word % BLOCK_WORDS)));
         stored.is_some_and(|stored| stored & bits == bits)
     }
@@ -302,7 +276,7 @@ impl State {
     /// Whether any value counts as supplied by an agent of the holder.
     #[must_use]
     pub fn has_supplied(&self, holder: SetHolder) -> bool {
-        self.known.supplied(holder).next().is_some()
+        self.supplied(holder).next().is_some()
     }
 
     /// The percentage of bits that are set in a holder's filter of supplied values. From about 50
@@ -310,7 +284,7 @@ impl State {
     #[must_use]
     pub fn supplied_percent(&self, holder: SetHolder) -> u32 {
         const ALL_BITS: u32 = limits::SUPPLIED_WORDS as u32 * u64::BITS;
-        let set: u32 = self.known.supplied(holder).map(|word| word.bits.count_ones()).sum();
+        let set: u32 = self.supplied(holder).map(|word| word.bits.count_ones()).sum();
         set.saturating_mul(100) / ALL_BITS
     }
 }

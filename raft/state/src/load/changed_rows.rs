@@ -1,10 +1,10 @@
 //! Notes which rows have changed since the archive's last point, so that an upload need not read
 //! the others. Only the leader does this, and it is no part of the replicated state.
 
-use super::archive::{ArchivePlace, RowId, place};
+use super::archive::RowId;
 use crate::State;
 use crate::audit::entry::Entry;
-use crate::rows::Row;
+use crate::rows::{ArchivePlace, Row};
 use crate::table::KeyTable;
 
 /// Beyond this many rows, the next point is a whole state.
@@ -27,7 +27,7 @@ impl ChangedRows {
 
     pub fn iter(&self) -> impl Iterator<Item = RowId> {
         // Every entry writes these two, so they are not noted.
-        [Row::Meta, Row::Written].into_iter().chain(self.rows.iter().cloned()).map(RowId)
+        [Row::Meta(()), Row::Written(())].into_iter().chain(self.rows.iter().cloned()).map(RowId)
     }
 }
 
@@ -47,8 +47,8 @@ impl RowTracker {
             return;
         };
         changed.has_news |= entry.has_admin_record;
-        for row in &entry.dirty {
-            if *row == Row::Meta || place(row) == ArchivePlace::Elsewhere {
+        for row in entry.dirty.iter() {
+            if *row == Row::Meta(()) || row.archive_place() == ArchivePlace::Elsewhere {
                 continue;
             }
             changed.has_news |= !matches!(row, Row::Seen(..));

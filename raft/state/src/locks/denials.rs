@@ -19,7 +19,8 @@ use crate::command::{
     LockTarget, LockTerms, Micros,
 };
 use crate::command::{TeamObject, split_row};
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{Rows, row, table};
 use crate::{GATEWAY_ACTOR, State, limits};
 
 /// What is counted of one grant's denied calls and large payloads.
@@ -72,6 +73,26 @@ fn micros_of(seconds: u32) -> u64 {
     u64::from(seconds).saturating_mul(1_000_000)
 }
 
+/// The recent denials and the payload budgets of each grant.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct DenialTable {
+    rows: Rows<row::Denials>,
+}
+
+table! {
+    Denials: GrantId => DenialCounts, in denials.rows;
+    key: b"8" + raw_key;
+    codec: custom(|grant, counts| counts.to_row(*grant), DenialCounts::from_row);
+    kind: Denials;
+    archive: WriteOnce;
+}
+
+impl DenialTable {
+    pub(crate) fn remove(&mut self, entry: &mut Entry, grant: GrantId) {
+        self.rows.remove(entry, &grant);
+    }
+}
+
 impl State {
     /// Places the locks that the tools of an intent set off, so that these calls are denied too.
     pub(crate) fn lock_for_tools(&mut self, entry: &mut Entry, parts: &IntentParts) {
@@ -100,8 +121,7 @@ impl State {
             return;
         }
         let grant = self.whole_grant(intent.grant);
-        entry.touch(Row::Denials(grant));
-        let recent = &mut self.denials.get_or_default(grant).recent;
+        let recent = &mut self.denials.rows.get_or_default(entry, grant).recent;
         recent.retain(|threshold, times| {
             times.retain(|time| entry.t.0.saturating_sub(*time) < micros_of(threshold.seconds));
             !times.is_empty()
@@ -130,14 +150,14 @@ impl State {
         cause: &str,
     ) {
         let (layer, index) = split_row(rule.index);
-        let stack = self.grant(&grant).map(|it| (it.server, self.stack_of(it)));
+        let stack = self.grants.get(&grant).map(|it| (it.server, self.stack_of(it)));
         let namespace = stack.as_ref().and_then(|(_, stack)| Some(stack.layer(layer)?.1));
         let name = namespace.unwrap_or_default().rule(&format!("/auto_lock/{index}"));
         // A team's policy stops the agent only at the server that it is for.
         let team =
             stack.and_then(|(server, it)| Some((server, String::from(team_in(it.namespace?)))));
         let team = if layer == 0 { team } else { None };
-        let user = self.grant_history(&grant).and_then(|it| it.user);
+        let user = self.directory.grant_history(&grant).and_then(|it| it.user);
         let user = if rule.locks_user { user } else { None };
         let target = LockTarget {
             server: team.as_ref().map(|(server, _)| *server),
@@ -146,7 +166,7 @@ impl State {
             ..LockTarget::default()
         };
         let mut id = LockId(rule.call.0.last_chunk().copied().map_or(0, u32::from_be_bytes));
-        while self.lock(id).is_some() {
+        while self.locks.get(id).is_some() {
             id.0 = id.0.wrapping_add(1);
         }
         let call = text::call(&rule.call);
@@ -177,12 +197,11 @@ impl State {
         };
         let grant = self.whole_grant(parts.asked.intent.grant);
         let day = day_of(entry.t);
-        let today = self.denials.get(&grant).filter(|counts| counts.day == day);
+        let today = self.denials.rows.get(&grant).filter(|counts| counts.day == day);
         let used = today.map_or(0, |counts| counts.payload_bytes);
         let total = used.saturating_add(bytes);
         if total <= budget {
-            self.denials.get_or_default(grant).on_day(day).payload_bytes = total;
-            entry.touch(Row::Denials(grant));
+            self.denials.rows.get_or_default(entry, grant).on_day(day).payload_bytes = total;
         }
         total <= budget
     }
@@ -190,7 +209,7 @@ impl State {
     /// The calls of an intent whose large payloads do not fit into their grant's budget.
     pub(crate) fn over_large_budget(&self, parts: &IntentParts, t: Micros) -> Vec<CallId> {
         let grant = self.whole_grant(parts.asked.intent.grant);
-        let today = self.denials.get(&grant).filter(|counts| counts.day == day_of(t));
+        let today = self.denials.rows.get(&grant).filter(|counts| counts.day == day_of(t));
         let mut used = today.map_or(0, |counts| counts.large_bytes);
         let mut over = Vec::new();
         for (call, _) in &parts.large_budgets {
@@ -214,9 +233,8 @@ impl State {
     ) {
         if let Some((bytes, _)) = budgeted(parts, &parts.large_budgets, call) {
             let grant = self.whole_grant(parts.asked.intent.grant);
-            let counts = self.denials.get_or_default(grant).on_day(day_of(entry.t));
+            let counts = self.denials.rows.get_or_default(entry, grant).on_day(day_of(entry.t));
             counts.large_bytes = counts.large_bytes.saturating_add(bytes);
-            entry.touch(Row::Denials(grant));
         }
     }
 

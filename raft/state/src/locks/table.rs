@@ -6,8 +6,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use crate::audit::entry::Entry;
 use crate::command::{GrantId, LockId, LockTarget, LockTerms, Micros, ServerId, UserId};
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{Rows, row, table};
 use crate::table::{KeyTable, StateTable};
 use crate::times::micros;
 
@@ -49,14 +51,24 @@ type LockIds = BTreeSet<LockId>;
 
 /// Each lock is in one index, that of its narrowest selector. No index has an empty set.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct LockTable {
-    rows: StateTable<LockId, StoredLock>,
+pub struct LockTable {
+    rows: Rows<row::Lock>,
     by_grant: StateTable<GrantId, LockIds>,
     by_user: StateTable<UserId, LockIds>,
     by_tool: StateTable<String, LockIds>,
     /// `None` has the locks on all calls.
     by_server: StateTable<Option<ServerId>, LockIds>,
     by_end: KeyTable<(Micros, LockId)>,
+}
+
+table! {
+    Lock: LockId => StoredLock, in locks.rows;
+    key: b"7" + raw_key;
+    codec: value(|lock| lock.terms.id);
+    kind: Lock;
+    archive: WriteOnce;
+    insert: |state, entry, _, lock| state.locks.insert(entry, lock);
+    topics: |state, id, changed| state.add_lock_topics(*id, changed);
 }
 
 impl LockTable {
@@ -69,7 +81,9 @@ impl LockTable {
         self.rows.range(id..).map(|(_, lock)| lock)
     }
 
-    pub(super) fn get(&self, id: LockId) -> Option<&StoredLock> {
+    /// A lock by its ID. It may have just expired.
+    #[must_use]
+    pub fn get(&self, id: LockId) -> Option<&StoredLock> {
         self.rows.get(&id)
     }
 
@@ -82,16 +96,15 @@ impl LockTable {
     }
 
     /// No lock may have this ID yet.
-    pub(crate) fn insert(&mut self, lock: StoredLock) -> Row {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, lock: StoredLock) {
         let id = lock.terms.id;
         self.index(&lock.terms.target, |ids| ids.insert(id));
         self.by_end.extend(lock.terms.until.map(|until| (until, id)));
-        self.rows.insert(id, lock);
-        Row::Lock(id)
+        self.rows.insert(entry, id, lock);
     }
 
-    pub(super) fn remove(&mut self, id: LockId) {
-        let Some(StoredLock { terms, .. }) = self.rows.remove(&id) else {
+    pub(super) fn remove(&mut self, entry: &mut Entry, id: LockId) {
+        let Some(StoredLock { terms, .. }) = self.rows.remove(entry, &id) else {
             return;
         };
         self.index(&terms.target, |ids| ids.remove(&id));

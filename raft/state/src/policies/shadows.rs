@@ -15,7 +15,8 @@ use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::command::{Micros, PolicyDigest, ShadowCommand, ShadowRule, ShadowRuling};
 use crate::effects::CommandResult;
-use crate::rows::{Grant, Row};
+use crate::rows::encoding::raw_key;
+use crate::rows::{Grant, Rows, row, table};
 use crate::times::micros;
 use crate::{State, limits};
 
@@ -36,28 +37,52 @@ pub struct ShadowPolicy {
     pub index: u64,
 }
 
-impl State {
+/// The shadow policies, by the name of the active one.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ShadowTable {
+    rows: Rows<row::Shadow>,
+}
+
+table! {
+    Shadow: String => ShadowPolicy, in shadows.rows;
+    key: b"0" + raw_key;
+    codec: value(|shadow| shadow.name.clone());
+    kind: Shadow;
+    archive: WriteOnce;
+}
+
+impl ShadowTable {
+    pub(crate) fn share(&mut self, from: &Self, name: &String) {
+        self.rows.share(&from.rows, name);
+    }
+
     /// The one shadow that a call is evaluated under, with its layer. A guardrail's comes before
     /// that of the grant's policy.
     #[must_use]
-    pub fn evaluated_shadow(&self, stack: &StoredStack<'_>) -> Option<(u8, &ShadowPolicy)> {
-        self.shadows.first_key_value()?;
+    pub fn evaluated_for(&self, stack: &StoredStack<'_>) -> Option<(u8, &ShadowPolicy)> {
+        self.rows.first_key_value()?;
         let guardrails = (1..=u8::MAX).zip(stack.guardrails.iter().copied());
         let mut layers = guardrails.chain(stack.own.map(|own| (0, own)));
-        layers.find_map(|(layer, policy)| Some((layer, self.shadow(&policy.name)?)))
+        layers.find_map(|(layer, policy)| Some((layer, self.get(&policy.name)?)))
     }
 
     /// All shadow policies, ordered by name.
-    pub fn shadows(&self) -> impl Iterator<Item = &ShadowPolicy> {
-        self.shadows.values()
+    pub fn iter(&self) -> impl Iterator<Item = &ShadowPolicy> {
+        self.rows.values()
     }
 
     /// The shadow of the policy of this name.
     #[must_use]
-    pub fn shadow(&self, name: &str) -> Option<&ShadowPolicy> {
-        self.shadows.get(name)
+    pub fn get(&self, name: &str) -> Option<&ShadowPolicy> {
+        self.rows.get(name)
     }
 
+    pub(crate) fn fields(&self, name: &str) -> DescribedFields {
+        describe::digest(self.get(name).map(|shadow| &shadow.digest.0))
+    }
+}
+
+impl State {
     pub(crate) fn shadow_command(
         &mut self,
         entry: &mut Entry,
@@ -89,17 +114,16 @@ impl State {
         let name = &*shadow.name;
         within("actor", shadow.author.len(), limits::NAME_BYTES)?;
         within("text", shadow.text.len(), limits::POLICY_BYTES)?;
-        let active = self.policy(name).ok_or(CommandResult::NotFound)?;
+        let active = self.policies.get(name).ok_or(CommandResult::NotFound)?;
         // The same text starts a new comparison if the active policy has changed since.
         let is_same =
             |old: &ShadowPolicy| old.digest == shadow.digest && old.applied >= active.applied;
-        if self.shadow(name).is_some_and(is_same) {
+        if self.shadows.get(name).is_some_and(is_same) {
             return Ok(UNCHANGED);
         }
-        let old = self.shadow_fields(name);
-        self.shadows.insert(name.into(), shadow.clone());
-        entry.touch(Row::Shadow(name.into()));
-        let fields = (old, self.shadow_fields(name));
+        let old = self.shadows.fields(name);
+        self.shadows.rows.insert(entry, name.into(), shadow.clone());
+        let fields = (old, self.shadows.fields(name));
         let event = AdminEvent {
             actor: &shadow.author,
             action: AdminAction::ShadowPut,
@@ -113,18 +137,13 @@ impl State {
 
     /// Returns whether there was a shadow.
     pub(crate) fn shadow_remove(&mut self, entry: &mut Entry, actor: &str, name: &str) -> bool {
-        let fields = (self.shadow_fields(name), DescribedFields::new());
-        if self.shadows.remove(name).is_none() {
+        let fields = (self.shadows.fields(name), DescribedFields::new());
+        if self.shadows.rows.remove(entry, name).is_none() {
             return false;
         }
-        entry.touch(Row::Shadow(name.into()));
         let event = AdminEvent { actor, action: AdminAction::ShadowRemove, target: name, name };
         self.described_record(entry, event, &fields);
         true
-    }
-
-    pub(crate) fn shadow_fields(&self, name: &str) -> DescribedFields {
-        describe::digest(self.shadow(name).map(|shadow| &shadow.digest.0))
     }
 
     /// Completes a shadow's decision with the label counters. Call it before the call is counted.
@@ -133,7 +152,7 @@ impl State {
         grant: &Grant,
         ruling: &'r ShadowRuling,
     ) -> Option<ShadowDecision<'r>> {
-        let (_, shadow) = self.evaluated_shadow(&self.stack_of(grant))?;
+        let (_, shadow) = self.shadows.evaluated_for(&self.stack_of(grant))?;
         if shadow.digest != ruling.digest {
             return None;
         }

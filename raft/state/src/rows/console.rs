@@ -1,4 +1,4 @@
-//! Rows and keys for two-person approval and policy history.
+//! The rows of two-person approval and policy history.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::joined;
 use super::tools::ApprovalStatus;
 use crate::codec::{CodecError, decode, encode};
 use crate::command::{Micros, ProposedChange, TwoPersonMode};
@@ -108,34 +107,4 @@ pub(crate) struct FormerText {
     pub(crate) text: String,
     #[serde(with = "micros")]
     pub(crate) replaced: Micros,
-}
-
-/// Identifies one row. New variants go at the end, as in [`super::Row`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ConsoleRow {
-    Change(String),
-    Control,
-    Former(String, u64),
-    Ticket([u8; 32]),
-    Authors(String),
-}
-
-pub(crate) const CHANGE: u8 = b'D';
-pub(crate) const CONTROL: u8 = b'E';
-pub(crate) const FORMER: u8 = b'F';
-pub(crate) const AUTHORS: u8 = b'G';
-pub(crate) const TICKET: u8 = b'H';
-
-impl ConsoleRow {
-    pub(super) fn key(&self) -> Vec<u8> {
-        match self {
-            Self::Authors(name) => joined(AUTHORS, name.as_bytes()),
-            Self::Change(id) => joined(CHANGE, id.as_bytes()),
-            Self::Control => joined(CONTROL, &[]),
-            Self::Former(name, revision) => {
-                [&[FORMER][..], &revision.to_be_bytes(), name.as_bytes()].concat()
-            }
-            Self::Ticket(hash) => joined(TICKET, hash),
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! The rows of sign-ins and connections, their keys, and the names of their credentials.
+//! The rows of sign-ins and connections, and the names of their credentials.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::joined;
 use crate::audit::text;
 use crate::command::{CredentialId, GrantId, Micros, ServerId, SignInId, TokenHash, TokenPair};
 use crate::times::micros;
@@ -78,35 +77,4 @@ pub struct RenewalLease {
     pub until: Micros,
     /// The attempt has failed, so there is no result to wait for.
     pub failed: bool,
-}
-
-/// Identifies one row. New variants go at the end, as in [`super::Row`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum OAuthRow {
-    Code(SignInId),
-    Connector(ServerId),
-    Lease(CredentialId),
-    SsoUser(String),
-    Rules,
-    SignIn(SignInId),
-}
-
-pub(crate) const CODE: u8 = b'C';
-pub(crate) const LEASE: u8 = b'L';
-pub(crate) const CONNECTOR: u8 = b'N';
-pub(crate) const SSO_USER: u8 = b'P';
-pub(crate) const RULES: u8 = b'R';
-pub(crate) const SIGN_IN: u8 = b'S';
-
-impl OAuthRow {
-    pub(super) fn key(&self) -> Vec<u8> {
-        match self {
-            Self::Code(id) => joined(CODE, &id.0),
-            Self::Connector(server) => joined(CONNECTOR, &server.0),
-            Self::Lease(id) => joined(LEASE, &id.0),
-            Self::SsoUser(owner) => joined(SSO_USER, owner.as_bytes()),
-            Self::Rules => joined(RULES, &[]),
-            Self::SignIn(id) => joined(SIGN_IN, &id.0),
-        }
-    }
 }

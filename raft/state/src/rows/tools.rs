@@ -1,16 +1,14 @@
-//! The tool control rows that no single command carries, and the keys of all tool control rows.
+//! The tool control rows that no single command carries.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{joined, with_names};
 use crate::codec::{CodecError, decode, encode};
 use crate::command::ValueHash;
 use crate::command::{
-    Account, CallId, GrantId, Handle, Micros, NamedApprovers, OwnerProof, PolicyDigest, ServerId,
-    ToolHashes,
+    CallId, GrantId, Micros, NamedApprovers, OwnerProof, PolicyDigest, ServerId, ToolHashes,
 };
 use crate::times::micros;
 
@@ -176,47 +174,4 @@ pub(crate) struct RoleTerms {
     pub(crate) user: String,
     pub(crate) servers: Vec<String>,
     pub(crate) is_from_sso: bool,
-}
-
-/// Identifies one row. New variants go at the end, as in [`super::Row`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ToolRow {
-    Inventory(ServerId),
-    Request(String),
-    Staff(String),
-    Sums(Account),
-    Task(GrantId, Handle),
-    TaskPolicy(PolicyDigest),
-    Tool(ServerId, String),
-    Variants(ServerId, String),
-    Pinned(ServerId),
-    RoleTerms(String),
-}
-
-pub(crate) const REQUEST: u8 = b'A';
-pub(crate) const SUMS: u8 = b'B';
-pub(crate) const INVENTORY: u8 = b'I';
-pub(crate) const TASK: u8 = b'J';
-pub(crate) const TASK_POLICY: u8 = b'K';
-pub(crate) const STAFF: u8 = b'M';
-pub(crate) const ROLE_TERMS: u8 = b'O';
-pub(crate) const PINNED: u8 = b'Q';
-pub(crate) const TOOL: u8 = b'T';
-pub(crate) const VARIANTS: u8 = b'V';
-
-impl ToolRow {
-    pub(super) fn key(&self) -> Vec<u8> {
-        match self {
-            Self::Inventory(server) => joined(INVENTORY, &server.0),
-            Self::Pinned(server) => joined(PINNED, &server.0),
-            Self::RoleTerms(user) => joined(ROLE_TERMS, user.as_bytes()),
-            Self::Request(id) => joined(REQUEST, id.as_bytes()),
-            Self::Staff(user) => joined(STAFF, user.as_bytes()),
-            Self::Sums(account) => with_names(SUMS, &[], account),
-            Self::Task(grant, handle) => [&[TASK][..], &grant.0, &handle.0].concat(),
-            Self::TaskPolicy(digest) => joined(TASK_POLICY, &digest.0),
-            Self::Tool(server, name) => [&[TOOL][..], &server.0, name.as_bytes()].concat(),
-            Self::Variants(server, name) => [&[VARIANTS][..], &server.0, name.as_bytes()].concat(),
-        }
-    }
 }

@@ -12,11 +12,32 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{Micros, ScimId, ScimRefusal};
-use crate::rows::ScimRow;
+use crate::scim::table::ScimTables;
 use crate::{State, UserKey, limits};
 
 /// A provider may never repeat a write, so a refusal is not shown for longer than 30 days.
 const SHOWN_FOR_US: u64 = 30 * 86_400_000_000;
+
+impl ScimTables {
+    /// Whether the provider has sent users, and not this one. It then cannot suspend them either.
+    #[must_use]
+    pub fn is_unprovisioned(&self, owner: &str) -> bool {
+        self.setting().is_some_and(|setting| setting.is_enabled)
+            && !self.users.is_empty()
+            && self.user_for(owner).is_none()
+    }
+
+    /// Forgets the refused change of the resource `id`, and the refused creation of `name`.
+    pub(super) fn forget_refusal(&mut self, entry: &mut Entry, id: Option<ScimId>, name: &str) {
+        let is_settled = |refusal: &ScimRefusal| match refusal.id {
+            Some(_) => refusal.id == id,
+            None => UserKey::matches(&refusal.name, name),
+        };
+        if self.refusals.iter().any(is_settled) {
+            self.refusals.get_mut(entry).retain(|refusal| !is_settled(refusal));
+        }
+    }
+}
 
 impl State {
     /// The refused writes for users and groups that no later write has changed, oldest first.
@@ -28,27 +49,19 @@ impl State {
     /// Whether the provider's last write for this user was refused.
     #[must_use]
     pub fn has_scim_refusal(&self, owner: &str) -> bool {
-        let id = self.scim_user_for(owner).map(|user| user.id);
+        let id = self.scim.user_for(owner).map(|user| user.id);
         let mut of_users = self.scim_refusals().filter(|it| it.request.ends_with("/Users"));
         of_users.any(|it| (id.is_some() && it.id == id) || UserKey::matches(&it.name, owner))
     }
 
-    /// Whether the provider has sent users, and not this one. It then cannot suspend them either.
-    #[must_use]
-    pub fn is_unprovisioned(&self, owner: &str) -> bool {
-        self.scim_setting().is_some_and(|setting| setting.is_enabled)
-            && !self.scim.users.is_empty()
-            && self.scim_user_for(owner).is_none()
-    }
-
-    /// The users with an active grant or role for whom [`Self::is_unprovisioned`] holds.
+    /// The users with an active grant or role for whom `is_unprovisioned` holds.
     #[must_use]
     pub fn unprovisioned_users(&self, now: Micros) -> BTreeSet<&str> {
-        let grants = self.grants.values().filter(|grant| grant.revoked_at.is_none());
+        let grants = self.grants.iter().filter(|grant| grant.revoked_at.is_none());
         let grants = grants.filter(|grant| grant.expires.is_none_or(|end| now < end));
-        let roles = self.staff().filter(|role| now < role.expires).map(|role| &*role.user);
+        let roles = self.roles.iter().filter(|role| now < role.expires).map(|role| &*role.user);
         let users = grants.filter_map(|grant| grant.owner.as_deref()).chain(roles);
-        users.filter(|user| self.is_unprovisioned(user)).collect()
+        users.filter(|user| self.scim.is_unprovisioned(user)).collect()
     }
 
     pub(super) fn scim_refuse(
@@ -67,29 +80,12 @@ impl State {
             name: &refusal.name,
         };
         self.described_record(entry, event, &(Vec::new(), fields.into()));
-        self.forget_scim_refusal(entry, refusal.id, &refusal.name);
-        if self.scim.refusals.len() >= limits::SCIM_REFUSALS {
-            self.scim.refusals.remove(0);
+        self.scim.forget_refusal(entry, refusal.id, &refusal.name);
+        let refusals = self.scim.refusals.get_mut(entry);
+        if refusals.len() >= limits::SCIM_REFUSALS {
+            refusals.remove(0);
         }
-        self.scim.refusals.push(ScimRefusal { time: entry.t, ..refusal });
-        entry.touch(ScimRow::Refusals.into());
+        refusals.push(ScimRefusal { time: entry.t, ..refusal });
         Ok(DONE)
-    }
-
-    /// Forgets the refused change of the resource `id`, and the refused creation of `name`.
-    pub(super) fn forget_scim_refusal(
-        &mut self,
-        entry: &mut Entry,
-        id: Option<ScimId>,
-        name: &str,
-    ) {
-        let before = self.scim.refusals.len();
-        self.scim.refusals.retain(|refusal| match refusal.id {
-            Some(_) => refusal.id != id,
-            None => !UserKey::matches(&refusal.name, name),
-        });
-        if self.scim.refusals.len() < before {
-            entry.touch(ScimRow::Refusals.into());
-        }
     }
 }

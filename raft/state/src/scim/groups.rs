@@ -15,12 +15,20 @@ use crate::command::{
     AccessRemoval, RemovedAccess, ScimGroup, ScimGroupChange, ScimId, ScimRecord,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
-use crate::rows::ScimRow;
+use crate::scim::table::ScimTables;
 use crate::topics::Topic;
 use crate::{State, UserKey, limits};
 
 /// As many IDs as fit in one field of a record.
 const MEMBERS_PER_RECORD: usize = 15;
+
+impl ScimTables {
+    pub(super) fn leave_groups(&mut self, entry: &mut Entry, user: ScimId) {
+        for group in Vec::from_iter(self.groups_with(user)) {
+            self.remove_member(entry, group, user);
+        }
+    }
+}
 
 impl State {
     /// `Conflict`: another group has the name. `Stale`: a new member is not a provisioned user.
@@ -31,7 +39,7 @@ impl State {
         is_new: bool,
         change: ScimGroupChange,
     ) -> CommandStepResult {
-        let old = self.scim_group(id).cloned();
+        let old = self.scim.group(id).cloned();
         if old.is_none() != is_new {
             return Err(CommandResult::NotFound);
         }
@@ -51,7 +59,7 @@ impl State {
         within("externalId", external_bytes, limits::SCIM_NAME_BYTES)?;
         let groups = self.scim.groups.len().saturating_add(is_new.into());
         within("SCIM groups", groups, self.limit(Bound::ScimGroups).max)?;
-        if self.scim_group_named(name).is_some_and(|it| it.id != id) {
+        if self.scim.group_named(name).is_some_and(|it| it.id != id) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
         if old.as_ref() != Some(&group) {
@@ -73,20 +81,20 @@ impl State {
                 entry.changed.insert(Topic::SsoAccess);
             }
             old_name.into_iter().for_each(|it| self.note_membership_end(entry, it, None));
-            self.forget_removal(entry, membership(name, None));
+            self.access.forget_removal(entry, &membership(name, None));
         }
         for user in &removed {
             self.note_membership_end(entry, name, Some(*user));
-            entry.touch(self.scim.remove_member(id, *user));
+            self.scim.remove_member(entry, id, *user);
         }
         for user in &added {
-            self.forget_removal(entry, membership(name, Some(*user)));
-            entry.touch(self.scim.insert(ScimRecord::Member(id, *user)));
+            self.access.forget_removal(entry, &membership(name, Some(*user)));
+            self.scim.insert(entry, ScimRecord::Member(id, *user));
         }
         self.record_members(entry, &group, &removed, false);
         self.record_members(entry, &group, &added, true);
         group.modified = entry.t;
-        entry.touch(self.scim.insert(ScimRecord::Group(group)));
+        self.scim.insert(entry, ScimRecord::Group(group));
         Ok(DONE)
     }
 
@@ -108,15 +116,15 @@ impl State {
         let changing = |joins: bool| {
             let named = change.members.iter().filter(|(_, is)| **is == joins);
             let named = named.map(|(user, _)| *user);
-            Vec::from_iter(named.filter(|user| self.is_scim_member(group, *user) != joins))
+            Vec::from_iter(named.filter(|user| self.scim.is_member(group, *user) != joins))
         };
         let added = changing(true);
-        if added.iter().any(|user| self.scim_user(*user).is_none()) {
+        if added.iter().any(|user| self.scim.user(*user).is_none()) {
             return Err(CommandResult::Stale);
         }
         let removed = if change.replaces_members {
             let leaves = |user: &ScimId| change.members.get(user) != Some(&true);
-            self.scim_members(group).filter(leaves).collect()
+            self.scim.members_of(group).filter(leaves).collect()
         } else {
             changing(false)
         };
@@ -146,11 +154,11 @@ impl State {
     }
 
     pub(super) fn scim_group_delete(&mut self, entry: &mut Entry, id: ScimId) -> CommandStepResult {
-        let group = self.scim.remove_group(id).ok_or(CommandResult::NotFound)?;
-        for user in Vec::from_iter(self.scim_members(id)) {
-            entry.touch(self.scim.remove_member(id, user));
+        let group = self.scim.remove_group(entry, id).ok_or(CommandResult::NotFound)?;
+        for user in Vec::from_iter(self.scim.members_of(id)) {
+            self.scim.remove_member(entry, id, user);
         }
-        entry.touch(ScimRow::Group(id).into());
+
         entry.changed.insert(Topic::SsoAccess);
         self.note_membership_end(entry, &group.display_name, None);
         let fields = (group_fields(Some(&group)), Vec::new());
@@ -162,12 +170,6 @@ impl State {
         };
         self.described_record(entry, event, &fields);
         Ok(DONE)
-    }
-
-    pub(super) fn leave_scim_groups(&mut self, entry: &mut Entry, user: ScimId) {
-        for group in Vec::from_iter(self.scim.groups_with(user)) {
-            entry.touch(self.scim.remove_member(group, user));
-        }
     }
 }
 

@@ -4,19 +4,25 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::command::{ScimGroup, ScimId, ScimRecord, ScimRefusal, ScimSetting, ScimUser};
-use crate::rows::{Row, ScimRow};
+use crate::UserKey;
+use crate::audit::entry::Entry;
+use crate::command::{
+    ScimGroup, ScimId, ScimProfile, ScimRecord, ScimRefusal, ScimSetting, ScimUser,
+};
+use crate::effects::{CommandResult, Unauthorised};
+use crate::rows::encoding::postcard_key;
+use crate::rows::{DefaultRow, InlineRows, OptionalRow, Rows, row, table};
 use crate::table::{InlineTable, KeyTable, StateTable};
-use crate::{State, UserKey};
+use crate::topics::Topic;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ScimTables {
-    pub(super) setting: Option<Arc<ScimSetting>>,
-    pub(crate) users: StateTable<ScimId, ScimUser>,
-    pub(crate) groups: StateTable<ScimId, ScimGroup>,
+pub struct ScimTables {
+    pub(super) setting: OptionalRow<row::ScimSetting, Arc<ScimSetting>>,
+    pub(super) users: Rows<row::ScimUser>,
+    pub(super) groups: Rows<row::ScimGroup>,
     /// Each group with each of its members.
-    pub(crate) members: KeyTable<(ScimId, ScimId)>,
-    pub(super) refusals: Vec<ScimRefusal>,
+    pub(super) members: InlineRows<row::ScimMember>,
+    pub(super) refusals: DefaultRow<row::ScimRefusals>,
     /// Each user with each of their groups.
     memberships: KeyTable<(ScimId, ScimId)>,
     /// The setting's mapping, by display name. Empty while SCIM is off.
@@ -33,35 +39,100 @@ pub(crate) struct ScimTables {
     by_external_id: KeyTable<(String, ScimId)>,
 }
 
-impl ScimTables {
-    pub(crate) fn rows(&self) -> impl Iterator<Item = ScimRow> {
-        let members = self.members.iter();
-        let setting = self.setting.iter().map(|_| ScimRow::Setting);
-        setting
-            .chain(self.users.keys().copied().map(ScimRow::User))
-            .chain(self.groups.keys().copied().map(ScimRow::Group))
-            .chain(members.map(|(group, user)| ScimRow::Member(*group, *user)))
-            .chain(self.refusals.first().map(|_| ScimRow::Refusals))
-    }
+// Suspensions and groups decide calls, so they must not depend on erasable objects. Their archive
+// classes name each field, so that a new one does not compile until it is decided there.
+table! {
+    ScimSetting: () => ScimSetting, in scim.setting;
+    key: b"&\x01\x00" + postcard_key;
+    codec: tagged_value(0, |_| ());
+    kind: Scim;
+    archive: Private(|setting| {
+        let ScimSetting { is_enabled, groups, token } = setting.clone();
+        Some(ScimSetting { is_enabled, groups, token })
+    });
+    insert: |state, entry, (), setting| state.scim.insert(entry, ScimRecord::Setting(setting));
+    topics: |_, _, changed| changed.insert(Topic::SsoAccess);
+}
 
-    pub(crate) fn get(&self, row: ScimRow) -> Option<ScimRecord> {
-        match row {
-            ScimRow::Setting => self.setting.as_deref().cloned().map(ScimRecord::Setting),
-            ScimRow::User(id) => self.users.get(&id).cloned().map(ScimRecord::User),
-            ScimRow::Group(id) => self.groups.get(&id).cloned().map(ScimRecord::Group),
-            ScimRow::Member(group, user) => {
-                let is_member = self.members.contains(&(group, user));
-                is_member.then_some(ScimRecord::Member(group, user))
-            }
-            ScimRow::Refusals => {
-                self.refusals.first().map(|_| ScimRecord::Refusals(self.refusals.clone()))
+table! {
+    ScimUser: ScimId => ScimUser, in scim.users;
+    key: b"&\x01\x01" + postcard_key;
+    codec: tagged_value(1, |user| user.id);
+    kind: Scim;
+    archive: Private(|user| Some(without_profile(user.clone())));
+    insert: |state, entry, _, user| state.scim.insert(entry, ScimRecord::User(user));
+    topics: |state, id, changed| {
+        changed.insert(Topic::ScimUser(*id));
+        for name in state.scim.names_of(*id) {
+            changed.insert(Topic::owner(name));
+            if state.scim.is_suspended(name) {
+                changed.insert(Topic::Locks);
             }
         }
+    };
+}
+
+// A group's row changes with each of its members, so it has no topic. Other changes add their own.
+table! {
+    ScimGroup: ScimId => ScimGroup, in scim.groups;
+    key: b"&\x01\x02" + postcard_key;
+    codec: tagged_value(2, |group| group.id);
+    kind: Scim;
+    archive: Private(|group| {
+        let ScimGroup { id, display_name, created, modified, external_id: _ } = group.clone();
+        Some(ScimGroup { id, display_name, created, modified, external_id: None })
+    });
+    insert: |state, entry, _, group| state.scim.insert(entry, ScimRecord::Group(group));
+}
+
+table! {
+    ScimMember: (ScimId, ScimId) => (), in scim.members;
+    key: b"&\x01\x03" + postcard_key;
+    codec: tagged_pair(3);
+    kind: Scim;
+    archive: Private(|()| Some(()));
+    insert: |state, entry, (group, user), ()| {
+        state.scim.insert(entry, ScimRecord::Member(group, user));
+    };
+    topics: |_, (_, user), changed| changed.insert(Topic::ScimUser(*user));
+}
+
+// An error can repeat an attribute, so nothing of it is written once.
+table! {
+    ScimRefusals: () => Vec<ScimRefusal>, in scim.refusals;
+    key: b"&\x01\x04" + postcard_key;
+    codec: tagged_value(4, |_| ());
+    kind: Scim;
+    archive: Private(|_| None);
+}
+
+fn without_profile(user: ScimUser) -> ScimUser {
+    let ScimUser { id, profile, names, is_deleted, created, modified, revision } = user;
+    let profile = ScimProfile {
+        user_name: profile.user_name,
+        is_active: profile.is_active,
+        external_id: None,
+        attributes: String::from("{}"),
+    };
+    ScimUser { id, profile, names, is_deleted, created, modified, revision }
+}
+
+impl ScimTables {
+    /// All rows as a restore sends them, with the setting first.
+    pub(super) fn records(&self) -> Vec<ScimRecord> {
+        let mut records = Vec::from_iter(self.setting.as_deref().cloned().map(ScimRecord::Setting));
+        records.extend(self.users.values().cloned().map(ScimRecord::User));
+        records.extend(self.groups.values().cloned().map(ScimRecord::Group));
+        records.extend(self.members.keys().map(|(group, user)| ScimRecord::Member(*group, *user)));
+        if !self.refusals.is_empty() {
+            records.push(ScimRecord::Refusals(self.refusals.to_vec()));
+        }
+        records
     }
 
     /// Adds or replaces a row. Its names must not be those of another user or group.
-    pub(crate) fn insert(&mut self, record: ScimRecord) -> Row {
-        Row::from(match record {
+    pub(super) fn insert(&mut self, entry: &mut Entry, record: ScimRecord) {
+        match record {
             ScimRecord::Setting(setting) => {
                 let mapping = if setting.is_enabled {
                     Vec::from_iter(setting.groups.iter())
@@ -72,42 +143,35 @@ impl ScimTables {
                     mapping.into_iter().map(|(group, name)| (UserKey::of(group), name.clone()));
                 self.mapping = mapping.collect();
                 self.index_mapping();
-                self.setting = Some(Arc::new(setting));
-                ScimRow::Setting
+                self.setting.set(entry, Some(setting));
             }
             ScimRecord::User(user) => {
                 let id = user.id;
                 let external = user.profile.external_id.clone();
-                self.remove_user(id);
+                self.remove_user(entry, id);
                 for name in &user.names {
                     self.users_by_name.insert(UserKey::of(name), id);
                 }
                 self.suspended.extend(suspended_names(&user));
                 self.by_external_id.extend(external.map(|it| (it, id)));
-                self.users.insert(id, user);
-                ScimRow::User(id)
+                self.users.insert(entry, id, user);
             }
             ScimRecord::Group(group) => {
                 let id = group.id;
                 let external = group.external_id.clone();
-                self.remove_group(id);
+                self.remove_group(entry, id);
                 let key = UserKey::of(&group.display_name);
                 self.absent.remove(&key);
                 self.groups_by_name.insert(key, id);
                 self.by_external_id.extend(external.map(|it| (it, id)));
-                self.groups.insert(id, group);
-                ScimRow::Group(id)
+                self.groups.insert(entry, id, group);
             }
             ScimRecord::Member(group, user) => {
-                self.members.insert((group, user));
+                self.members.insert(entry, (group, user), ());
                 self.memberships.insert((user, group));
-                ScimRow::Member(group, user)
             }
-            ScimRecord::Refusals(refusals) => {
-                self.refusals = refusals;
-                ScimRow::Refusals
-            }
-        })
+            ScimRecord::Refusals(refusals) => *self.refusals.get_mut(entry) = refusals,
+        }
     }
 
     fn index_mapping(&mut self) {
@@ -128,8 +192,8 @@ impl ScimTables {
         later.take_while(move |(found, _)| found == name).map(|(_, group)| group)
     }
 
-    pub(super) fn remove_user(&mut self, id: ScimId) -> Option<ScimUser> {
-        let user = self.users.remove(&id)?;
+    pub(super) fn remove_user(&mut self, entry: &mut Entry, id: ScimId) -> Option<ScimUser> {
+        let user = self.users.remove(entry, &id)?;
         for key in user.names.iter().map(|name| UserKey::of(name)) {
             self.users_by_name.remove(&key);
             self.suspended.remove(&key);
@@ -140,8 +204,8 @@ impl ScimTables {
         Some(user)
     }
 
-    pub(super) fn remove_group(&mut self, id: ScimId) -> Option<ScimGroup> {
-        let group = self.groups.remove(&id)?;
+    pub(super) fn remove_group(&mut self, entry: &mut Entry, id: ScimId) -> Option<ScimGroup> {
+        let group = self.groups.remove(entry, &id)?;
         let key = UserKey::of(&group.display_name);
         self.groups_by_name.remove(&key);
         self.absent.set(key.clone(), self.mapping.contains_key(&key));
@@ -151,80 +215,84 @@ impl ScimTables {
         Some(group)
     }
 
-    pub(super) fn remove_member(&mut self, group: ScimId, user: ScimId) -> Row {
-        self.members.remove(&(group, user));
+    pub(super) fn remove_member(&mut self, entry: &mut Entry, group: ScimId, user: ScimId) {
+        self.members.remove(entry, &(group, user));
         self.memberships.remove(&(user, group));
-        ScimRow::Member(group, user).into()
     }
 
     pub(super) fn groups_with(&self, user: ScimId) -> impl Iterator<Item = ScimId> {
         let all = (user, ScimId::FIRST)..=(user, ScimId::LAST);
         self.memberships.range(all).map(|(_, group)| *group)
     }
+
+    /// A provisioned user who is not deleted.
+    #[must_use]
+    pub fn user(&self, id: ScimId) -> Option<&ScimUser> {
+        self.users.get(&id).filter(|user| !user.is_deleted)
+    }
+
+    /// The provisioned user whose status applies to this name. It may be deleted.
+    #[must_use]
+    pub fn user_for(&self, name: &str) -> Option<&ScimUser> {
+        let id = self.users_by_name.get(&UserKey::of(name))?;
+        self.users.get(id)
+    }
+
+    /// The provisioned users, ordered by ID, including deleted ones.
+    pub fn users(&self) -> impl Iterator<Item = &ScimUser> {
+        self.users.values()
+    }
+
+    /// Whether any user is provisioned. Callers can otherwise skip all other checks.
+    #[must_use]
+    pub fn has_users(&self) -> bool {
+        !self.users.is_empty()
+    }
+
+    #[must_use]
+    pub fn group(&self, id: ScimId) -> Option<&ScimGroup> {
+        self.groups.get(&id)
+    }
+
+    /// The group with this display name, in any letter case.
+    #[must_use]
+    pub fn group_named(&self, name: &str) -> Option<&ScimGroup> {
+        self.group(*self.groups_by_name.get(&UserKey::of(name))?)
+    }
+
+    /// All provisioned groups, ordered by ID.
+    pub fn groups(&self) -> impl Iterator<Item = &ScimGroup> {
+        self.groups.values()
+    }
+
+    /// A group's members, ordered by ID.
+    pub fn members_of(&self, group: ScimId) -> impl Iterator<Item = ScimId> {
+        let all = (group, ScimId::FIRST)..=(group, ScimId::LAST);
+        self.members.range(all).map(|((_, user), ())| *user)
+    }
+
+    #[must_use]
+    pub fn is_member(&self, group: ScimId, user: ScimId) -> bool {
+        self.members.contains_key(&(group, user))
+    }
+
+    /// The users and groups with this external ID.
+    #[must_use]
+    pub fn with_external_id(&self, external_id: &str) -> Vec<ScimId> {
+        let all = (external_id.into(), ScimId::FIRST)..=(external_id.into(), ScimId::LAST);
+        let found = self.by_external_id.range(all);
+        found.map(|(_, id)| *id).collect()
+    }
+
+    pub(crate) fn check_not_suspended(&self, owner: &str) -> Result<(), CommandResult> {
+        if self.is_suspended(owner) {
+            return Err(CommandResult::Unauthorised(Unauthorised::Suspended));
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn suspended_names(user: &ScimUser) -> impl Iterator<Item = UserKey> {
     let names = if user.profile.is_active { &[] } else { &user.names[..] };
     names.iter().map(|name| UserKey::of(name))
-}
-
-impl State {
-    /// A provisioned user who is not deleted.
-    #[must_use]
-    pub fn scim_user(&self, id: ScimId) -> Option<&ScimUser> {
-        self.scim.users.get(&id).filter(|user| !user.is_deleted)
-    }
-
-    /// The provisioned user whose status applies to this name. It may be deleted.
-    #[must_use]
-    pub fn scim_user_for(&self, name: &str) -> Option<&ScimUser> {
-        let id = self.scim.users_by_name.get(&UserKey::of(name))?;
-        self.scim.users.get(id)
-    }
-
-    /// The provisioned users, ordered by ID, including deleted ones.
-    pub fn scim_users(&self) -> impl Iterator<Item = &ScimUser> {
-        self.scim.users.values()
-    }
-
-    /// Whether any user is provisioned. Callers can otherwise skip all other checks.
-    #[must_use]
-    pub fn has_scim_users(&self) -> bool {
-        !self.scim.users.is_empty()
-    }
-
-    #[must_use]
-    pub fn scim_group(&self, id: ScimId) -> Option<&ScimGroup> {
-        self.scim.groups.get(&id)
-    }
-
-    /// The group with this display name, in any letter case.
-    #[must_use]
-    pub fn scim_group_named(&self, name: &str) -> Option<&ScimGroup> {
-        self.scim_group(*self.scim.groups_by_name.get(&UserKey::of(name))?)
-    }
-
-    /// All provisioned groups, ordered by ID.
-    pub fn scim_groups(&self) -> impl Iterator<Item = &ScimGroup> {
-        self.scim.groups.values()
-    }
-
-    /// A group's members, ordered by ID.
-    pub fn scim_members(&self, group: ScimId) -> impl Iterator<Item = ScimId> {
-        let all = (group, ScimId::FIRST)..=(group, ScimId::LAST);
-        self.scim.members.range(all).map(|(_, user)| *user)
-    }
-
-    #[must_use]
-    pub fn is_scim_member(&self, group: ScimId, user: ScimId) -> bool {
-        self.scim.members.contains(&(group, user))
-    }
-
-    /// The users and groups with this external ID.
-    #[must_use]
-    pub fn scim_ids_of(&self, external_id: &str) -> Vec<ScimId> {
-        let all = (external_id.into(), ScimId::FIRST)..=(external_id.into(), ScimId::LAST);
-        let found = self.scim.by_external_id.range(all);
-        found.map(|(_, id)| *id).collect()
-    }
 }

@@ -19,10 +19,29 @@ use crate::audit::destinations::UNCHANGED;
 use crate::audit::entry::Entry;
 use crate::command::{ScimId, ScimProfile, ScimRecord, ScimUser};
 use crate::effects::{Bound, CommandResult};
-use crate::rows::ScimRow;
+use crate::scim::table::ScimTables;
 use crate::{State, UserKey, limits};
 
 const NAME_TAKEN: CommandResult = CommandResult::Conflict { revision: 0 };
+
+impl ScimTables {
+    /// Rejects a rename in the gateway from one provisioned user's name to another's.
+    pub(crate) fn check_rename(&self, from: &str, to: &str) -> Result<(), CommandResult> {
+        match (self.user_for(from), self.user_for(to)) {
+            (Some(own), Some(other)) if own.id != other.id => Err(NAME_TAKEN),
+            _ => Ok(()),
+        }
+    }
+
+    /// The names that a provisioned user applies to, even after the user's deletion.
+    pub(crate) fn names_of(&self, id: ScimId) -> &[String] {
+        self.users.get(&id).map_or(&[], |user| &user.names)
+    }
+
+    pub(crate) fn has_suspensions(&self) -> bool {
+        !self.suspended.is_empty()
+    }
+}
 
 impl State {
     /// `Conflict`: the name is another user's. `Stale`: another change came first.
@@ -45,7 +64,7 @@ impl State {
             return Ok(UNCHANGED);
         }
         let name = &*profile.user_name;
-        let holder = self.scim_user_for(name);
+        let holder = self.scim.user_for(name);
         // The same account, provisioned again after its deletion.
         let predecessor = holder.filter(|it| {
             let is_same = profile.external_id == it.profile.external_id;
@@ -101,20 +120,12 @@ impl State {
     }
 
     pub(super) fn scim_user_delete(&mut self, entry: &mut Entry, id: ScimId) -> CommandStepResult {
-        let mut user = self.scim_user(id).ok_or(CommandResult::NotFound)?.clone();
+        let mut user = self.scim.user(id).ok_or(CommandResult::NotFound)?.clone();
         user.profile.attributes = String::new();
         (user.profile.is_active, user.is_deleted, user.modified) = (false, true, entry.t);
-        self.leave_scim_groups(entry, id);
+        self.scim.leave_groups(entry, id);
         self.store_scim_user(entry, SCIM_ACTOR, AdminAction::ScimUserDelete, id, Some(user));
         Ok(DONE)
-    }
-
-    /// Rejects a rename in the gateway from one provisioned user's name to another's.
-    pub(crate) fn check_scim_rename(&self, from: &str, to: &str) -> Result<(), CommandResult> {
-        match (self.scim_user_for(from), self.scim_user_for(to)) {
-            (Some(own), Some(other)) if own.id != other.id => Err(NAME_TAKEN),
-            _ => Ok(()),
-        }
     }
 
     /// Follows a rename in the gateway, so that the status and the groups stay with the user.
@@ -125,7 +136,7 @@ impl State {
         from: &str,
         to: &str,
     ) {
-        if let Some(mut user) = self.scim_user_for(from).cloned() {
+        if let Some(mut user) = self.scim.user_for(from).cloned() {
             let keeps_former = UserKey::matches(&user.profile.user_name, from);
             user.names.retain(|it| keeps_former || !UserKey::matches(it, from));
             if !user.names.iter().any(|it| UserKey::matches(it, to)) {
@@ -137,7 +148,7 @@ impl State {
 
     /// Takes a name from its provisioned user, unless it is that user's present `userName`.
     pub(crate) fn release_scim_name(&mut self, entry: &mut Entry, actor: &str, name: &str) {
-        let holder = self.scim_user_for(name);
+        let holder = self.scim.user_for(name);
         if let Some(mut user) = holder.filter(|it| !is_present_name(it, name)).cloned() {
             user.names.retain(|it| !UserKey::matches(it, name));
             if user.names.is_empty() {
@@ -157,7 +168,7 @@ impl State {
         id: ScimId,
         new: Option<ScimUser>,
     ) {
-        let old = self.scim.remove_user(id);
+        let old = self.scim.remove_user(entry, id);
         let name = new.as_ref().or(old.as_ref());
         let name = name.map_or("", |user| &user.profile.user_name);
         let fields = (user_fields(old.as_ref()), user_fields(new.as_ref()));
@@ -176,9 +187,8 @@ impl State {
             self.described_record(entry, event, &fields);
         }
         if let Some(user) = new {
-            self.scim.insert(ScimRecord::User(user));
+            self.scim.insert(entry, ScimRecord::User(user));
         }
-        entry.touch(ScimRow::User(id).into());
     }
 
     /// Records the first suspended name from `from` on in a baseline. Returns the next one.
@@ -189,15 +199,6 @@ impl State {
         let object = BaselineObject::named(ObjectKind::Suspension, name);
         self.describe(entry, object, 0, &suspension_fields());
         names.next()
-    }
-
-    /// The names that a provisioned user applies to, even after the user's deletion.
-    pub(crate) fn scim_names(&self, id: ScimId) -> &[String] {
-        self.scim.users.get(&id).map_or(&[], |user| &user.names)
-    }
-
-    pub(crate) fn has_suspensions(&self) -> bool {
-        !self.scim.suspended.is_empty()
     }
 }
 

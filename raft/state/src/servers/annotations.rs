@@ -17,11 +17,10 @@ use crate::audit::{describe, text};
 use crate::catalog::StateChange;
 use crate::catalog::kinds::rules_of;
 use crate::catalog::rules::ManagedName;
-use crate::codec::encode;
 use crate::command::{Command, RELEASE_1_2, ServerId};
 use crate::effects::CommandResult;
-use crate::rows::Row;
-use crate::table::StateTable;
+use crate::rows::encoding::raw_key;
+use crate::rows::{ComputedRow, Rows, mark_computed, row, table};
 use crate::{State, limits};
 
 type RejectedTools = BTreeSet<(ServerId, [u8; 32])>;
@@ -31,11 +30,36 @@ type RejectedTools = BTreeSet<(ServerId, [u8; 32])>;
 type StoredAnnotations = (RejectedTools, BTreeMap<String, String>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Annotations {
+pub struct Annotations {
     /// The hashes of definitions that stay in quarantine, and need no further review.
     rejected: Arc<RejectedTools>,
     /// By `KIND/NAME`: the source of the last apply that has added or changed the object.
-    pub(crate) managed: StateTable<String, String>,
+    pub(crate) managed: Rows<row::Managed>,
+}
+
+table! {
+    Annotations: () => StoredAnnotations, in |state| ComputedRow(state.stored_annotations());
+    key: b"2" + raw_key;
+    codec: value(|_| ());
+    kind: Request;
+    archive: Elsewhere;
+    insert: |state, entry, (), (rejected, managed)| {
+        state.annotations.rejected = Arc::new(rejected);
+        for (object, source) in managed {
+            state.annotations.managed.insert(entry, object, source);
+        }
+    };
+}
+
+table! {
+    Managed: String => String, in |state| state.managed_rows();
+    key: b"$" + raw_key;
+    codec: pair();
+    kind: Request;
+    archive: Elsewhere;
+    insert: |state, entry, object, source| {
+        state.annotations.managed.insert(entry, object, source);
+    };
 }
 
 fn grant_key(label: &str) -> String {
@@ -45,15 +69,21 @@ fn grant_key(label: &str) -> String {
 impl Annotations {
     /// The annotations of the objects in a team's view.
     pub(crate) fn within(&self, view: &State) -> Self {
-        let rejected = self.rejected.iter().filter(|(server, _)| view.server(server).is_some());
-        let mut managed = StateTable::default();
+        let rejected =
+            self.rejected.iter().filter(|(server, _)| view.servers.get(server).is_some());
+        let mut managed = Rows::default();
         for object in self.without_grants().filter(|it| view.has_managed(it) == Some(true)) {
             managed.share(&self.managed, object);
         }
-        for label in view.grant_labels.keys() {
+        for label in view.grants.by_label.keys() {
             managed.share(&self.managed, &grant_key(label));
         }
         Self { rejected: Arc::new(rejected.copied().collect()), managed }
+    }
+
+    fn rejected_mut(&mut self, entry: &mut Entry) -> &mut RejectedTools {
+        mark_computed::<row::Annotations>(entry);
+        Arc::make_mut(&mut self.rejected)
     }
 
     /// The managed objects that do not grow with the users.
@@ -63,46 +93,45 @@ impl Annotations {
         self.managed.range(..grant_key("")).chain(later).map(|(object, _)| object)
     }
 
-    pub(crate) fn load(&mut self, stored: StoredAnnotations) -> Row {
-        self.rejected = Arc::new(stored.0);
-        self.managed.extend(stored.1);
-        Row::Annotations
+    /// Whether a reviewer has rejected this definition of a tool.
+    #[must_use]
+    pub fn is_rejected(&self, server: ServerId, hash: [u8; 32]) -> bool {
+        self.rejected.contains(&(server, hash))
+    }
+
+    /// The objects that an apply has added or changed, as `KIND/NAME`, each with that apply's
+    /// source. Only those that begin with `prefix`.
+    pub fn managed(&self, prefix: &str) -> impl Iterator<Item = (&String, &String)> {
+        let later = self.managed.range(String::from(prefix)..);
+        later.take_while(move |(object, _)| object.starts_with(prefix))
     }
 }
 
 impl State {
     /// None while there is nothing to store.
-    pub(crate) fn stored_annotations(&self) -> Option<Vec<u8>> {
-        let rejected = &*self.annotations.rejected;
-        let managed =
-            BTreeMap::from_iter(self.managed("").take_while(|_| self.version() < RELEASE_1_2));
-        (!rejected.is_empty() || !managed.is_empty()).then(|| encode(&(rejected, managed)))
+    fn stored_annotations(&self) -> Option<StoredAnnotations> {
+        let rejected = RejectedTools::clone(&self.annotations.rejected);
+        let mut managed = BTreeMap::new();
+        if self.managed_rows().is_none() {
+            let objects = self.annotations.managed.iter();
+            managed.extend(objects.map(|(object, source)| (object.clone(), source.clone())));
+        }
+        (!rejected.is_empty() || !managed.is_empty()).then_some((rejected, managed))
     }
 
-    pub(crate) fn managed_rows(&self) -> impl Iterator<Item = Row> {
-        let objects = self.managed("").take_while(|_| self.version() >= RELEASE_1_2);
-        objects.map(|(object, _)| Row::Managed(object.clone()))
+    /// `None` while the managed objects are stored in the row of the rejected tools.
+    fn managed_rows(&self) -> Option<&Rows<row::Managed>> {
+        (self.version() >= RELEASE_1_2).then_some(&self.annotations.managed)
     }
 
     /// Runs once, when the cluster reaches [`RELEASE_1_2`].
     pub(crate) fn migrate_managed(&mut self, entry: &mut Entry) {
         if !self.annotations.managed.is_empty() {
             self.drop_missing_from_shared_row(entry);
-            self.managed_rows().for_each(|row| entry.touch(row));
+            for object in self.annotations.managed.keys() {
+                self.annotations.managed.write_again(entry, object.clone());
+            }
         }
-    }
-
-    /// Whether a reviewer has rejected this definition of a tool.
-    #[must_use]
-    pub fn is_rejected(&self, server: ServerId, hash: [u8; 32]) -> bool {
-        self.annotations.rejected.contains(&(server, hash))
-    }
-
-    /// The objects that an apply has added or changed, as `KIND/NAME`, each with that apply's
-    /// source. Only those that begin with `prefix`.
-    pub fn managed(&self, prefix: &str) -> impl Iterator<Item = (&String, &String)> {
-        let later = self.annotations.managed.range(String::from(prefix)..);
-        later.take_while(move |(object, _)| object.starts_with(prefix))
     }
 
     pub(crate) fn tool_reject(
@@ -113,17 +142,16 @@ impl State {
         hash: [u8; 32],
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
-        let waits = |tool| self.waiting_of(tool).any(|one| one.hash == hash);
-        let tool = self.tools_of(server).find(|tool| waits(tool));
+        let waits = |tool| self.tools.waiting_of(tool).any(|one| one.hash == hash);
+        let tool = self.tools.of_server(server).find(|tool| waits(tool));
         let tool = tool.ok_or(CommandResult::NotFound)?.name.clone();
-        let waiting = self.tools_of(server).flat_map(|tool| self.waiting_of(tool));
+        let waiting = self.tools.of_server(server).flat_map(|tool| self.tools.waiting_of(tool));
         let waiting: BTreeSet<_> = waiting.map(|one| one.hash).collect();
-        let rejected = Arc::make_mut(&mut self.annotations.rejected);
+        let rejected = self.annotations.rejected_mut(entry);
         rejected.retain(|(of, hash)| {
-            if *of == server { waiting.contains(hash) } else { self.servers.contains_key(of) }
+            if *of == server { waiting.contains(hash) } else { self.servers.rows.contains_key(of) }
         });
         rejected.insert((server, hash));
-        entry.touch(Row::Annotations);
         let fields = (describe::DescribedFields::new(), describe::single("hash", hex(&hash)));
         let event = AdminEvent {
             actor,
@@ -153,8 +181,8 @@ impl State {
             ManagedName::Role(user) => (Role, user),
             ManagedName::Setting(kind) => (kind, "setting"),
             // A new object is marked by the command that creates it.
-            ManagedName::Server(id) => (Server, &*self.server(&id)?.name),
-            ManagedName::Grant(id) => (Grant, &*self.grant(&id)?.label),
+            ManagedName::Server(id) => (Server, &*self.servers.get(&id)?.name),
+            ManagedName::Grant(id) => (Grant, &*self.grants.get(&id)?.label),
         };
         Some(format!("{}/{name}", kind.name()))
     }
@@ -164,42 +192,42 @@ impl State {
     pub(crate) fn note_managed(
         &mut self,
         entry: &mut Entry,
-        objects: BTreeSet<String>,
+        objects: &BTreeSet<String>,
         source: &str,
     ) {
-        let marks = objects.iter().map(|object| (object.clone(), source.into()));
-        self.annotations.managed.extend(marks);
-        if self.version() < RELEASE_1_2 {
+        if self.managed_rows().is_none() {
+            let unwritten = &mut Entry::uncommitted(entry.t);
+            for object in objects {
+                self.annotations.managed.insert(unwritten, object.clone(), source.into());
+            }
             return self.drop_missing_from_shared_row(entry);
         }
-        // The marks of other grants have ended with them.
-        let missing = self.missing(self.annotations.without_grants().chain(&objects));
-        for object in &missing {
-            self.annotations.managed.remove(object);
+        for object in objects {
+            self.annotations.managed.insert(entry, object.clone(), source.into());
         }
-        for object in objects.into_iter().chain(missing) {
-            entry.touch(Row::Managed(object));
+        // The marks of other grants have ended with them.
+        for object in self.missing_objects(self.annotations.without_grants().chain(objects)) {
+            self.annotations.managed.remove(entry, &object);
         }
     }
 
     /// Drops the mark of a name that no grant has any more.
     pub(crate) fn forget_managed_grant(&mut self, entry: &mut Entry, label: &str) {
-        if self.version() >= RELEASE_1_2
-            && self.grant_by_label(label).is_none()
-            && self.annotations.managed.remove(&grant_key(label)).is_some()
-        {
-            entry.touch(Row::Managed(grant_key(label)));
+        if self.version() >= RELEASE_1_2 && self.grants.by_label(label).is_none() {
+            self.annotations.managed.remove(entry, &grant_key(label));
         }
     }
 
     fn drop_missing_from_shared_row(&mut self, entry: &mut Entry) {
-        for object in self.missing(self.annotations.managed.keys()) {
-            self.annotations.managed.remove(&object);
+        // These objects have had no rows of their own, so there are none to delete.
+        let unwritten = &mut Entry::uncommitted(entry.t);
+        for object in self.missing_objects(self.annotations.managed.keys()) {
+            self.annotations.managed.remove(unwritten, &object);
         }
-        entry.touch(Row::Annotations);
+        mark_computed::<row::Annotations>(entry);
     }
 
-    fn missing<'a>(&self, objects: impl Iterator<Item = &'a String>) -> Vec<String> {
+    fn missing_objects<'a>(&self, objects: impl Iterator<Item = &'a String>) -> Vec<String> {
         objects.filter(|object| self.has_managed(object) == Some(false)).cloned().collect()
     }
 }

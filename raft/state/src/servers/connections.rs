@@ -30,7 +30,7 @@ impl State {
                 label,
                 owner: owner.flatten(),
                 server: &text::server(&report.server),
-                server_name: self.server(&report.server).map(|server| &*server.name),
+                server_name: self.servers.get(&report.server).map(|server| &*server.name),
                 host: Some(&*report.host).filter(|host| !host.is_empty()),
                 port: report.port,
                 decision: if is_denied { "deny" } else { "allow" },
@@ -44,11 +44,11 @@ impl State {
 
     /// The name and owner of a grant, which may have been deleted.
     fn grant_names(&self, id: &GrantId) -> Option<(&str, Option<&str>)> {
-        if let Some(grant) = self.grant(id) {
+        if let Some(grant) = self.grants.get(id) {
             return Some((&grant.label, grant.owner.as_deref()));
         }
-        let history = self.grant_history(id)?;
-        let user = history.user.and_then(|user| self.user(&user));
+        let history = self.directory.grant_history(id)?;
+        let user = history.user.and_then(|user| self.directory.get(&user));
         Some((&history.label, user.map(User::name)))
     }
 }

@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use tollbook_audit::actions::AdminAction;
 
@@ -16,9 +17,11 @@ use crate::command::{
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::index::NameIndex;
+use crate::rows::encoding::raw_key;
 use crate::rows::oauth::is_oauth;
-use crate::rows::{Credential, Row, VaultRow};
-use crate::table::{InlineTable, StateTable};
+use crate::rows::{Credential, OptionalRow, Rows, VaultRow, row, table};
+use crate::table::InlineTable;
+use crate::topics::Topic;
 use crate::users::names::UserKey;
 use crate::{State, limits};
 
@@ -34,9 +37,10 @@ fn credential_name(owner: Option<&str>, name: &str) -> CredentialName {
 
 /// All credentials and their indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct CredentialTables {
-    rows: StateTable<CredentialId, Credential>,
-    pub(crate) names: InlineTable<CredentialName, CredentialId>,
+pub struct CredentialTables {
+    rows: Rows<row::Credential>,
+    vault: OptionalRow<row::Vault>,
+    names: InlineTable<CredentialName, CredentialId>,
     by_name: NameIndex<CredentialId>,
     /// `names` misses a row after a rename has merged two spellings of its owner.
     by_owner: NameIndex<CredentialId>,
@@ -48,6 +52,36 @@ pub(crate) struct CredentialTables {
     payload_generation: Option<u32>,
 }
 
+table! {
+    Credential: CredentialId => Credential, in credentials.rows;
+    key: b"x" + raw_key;
+    codec: value(|credential| credential.id);
+    kind: Credential;
+    archive: Private(|credential| Some(without_value(credential)));
+    insert: |state, entry, _, credential| state.credentials.insert(entry, credential);
+    topics: |state, id, changed| {
+        changed.insert(Topic::Credential(*id));
+        if let Some(stored) = state.credentials.get(id) {
+            changed.insert(stored.owner.as_deref().map_or(Topic::SharedCredentials, Topic::owner));
+        }
+    };
+}
+
+table! {
+    Vault: () => VaultRow, in credentials.vault;
+    key: b"y" + raw_key;
+    codec: value(|_| ());
+    kind: Credential;
+    archive: Private(|_| None);
+    topics: |_, _, changed| changed.insert(Topic::Vault);
+}
+
+/// With its name, a restore can say which credential is lost.
+fn without_value(credential: &Credential) -> Credential {
+    let Credential { id, name, owner, version, set, actor, sealed: _ } = credential.clone();
+    Credential { id, name, owner, version, set, actor, sealed: Vec::new() }
+}
+
 /// A number of credentials, and the total bytes of their encrypted values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Usage {
@@ -56,7 +90,8 @@ pub(crate) struct Usage {
 }
 
 impl CredentialTables {
-    pub(crate) fn get(&self, id: &CredentialId) -> Option<&Credential> {
+    #[must_use]
+    pub fn get(&self, id: &CredentialId) -> Option<&Credential> {
         self.rows.get(id)
     }
 
@@ -72,16 +107,24 @@ impl CredentialTables {
             .filter_map(|(_, id)| self.get(id))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Credential> {
+    /// All credentials, ordered by ID.
+    pub fn iter(&self) -> impl Iterator<Item = &Credential> {
         self.rows.values()
     }
 
-    pub(crate) const fn payload_generation(&self) -> Option<u32> {
+    /// The start of a team's view: the keys, and no credential.
+    pub(crate) fn without_credentials(&self) -> Self {
+        Self { vault: self.vault.clone(), ..Self::default() }
+    }
+
+    /// The newest generation of the payload secret; none before the first.
+    #[must_use]
+    pub const fn payload_generation(&self) -> Option<u32> {
         self.payload_generation
     }
 
-    pub(crate) fn insert(&mut self, credential: Credential) {
-        self.remove(&credential.id);
+    pub(crate) fn insert(&mut self, entry: &mut Entry, credential: Credential) {
+        self.remove(entry, &credential.id);
         self.payload_generation = self.payload_generation.max(credential.payload_generation());
         let usage = self.usage(&credential);
         usage.count = usage.count.saturating_add(1);
@@ -92,15 +135,15 @@ impl CredentialTables {
         if let Some(owner) = &credential.owner {
             self.by_owner.set(owner, credential.id, true);
         }
-        self.rows.insert(credential.id, credential);
+        self.rows.insert(entry, credential.id, credential);
     }
 
     fn usage(&mut self, of: &Credential) -> &mut Usage {
         if of.is_oauth() { &mut self.oauth } else { &mut self.set }
     }
 
-    pub(crate) fn remove(&mut self, id: &CredentialId) -> Option<Credential> {
-        let old = self.rows.remove(id)?;
+    pub(crate) fn remove(&mut self, entry: &mut Entry, id: &CredentialId) -> Option<Credential> {
+        let old = self.rows.remove(entry, id)?;
         let usage = self.usage(&old);
         usage.count = usage.count.saturating_sub(1);
         usage.bytes = usage.bytes.saturating_sub(old.sealed.len());
@@ -110,6 +153,35 @@ impl CredentialTables {
             self.by_owner.set(owner, old.id, false);
         }
         Some(old)
+    }
+
+    /// The keys that encrypt credentials; `None` before the first key is added.
+    #[must_use]
+    pub fn vault(&self) -> Option<&VaultRow> {
+        self.vault.as_ref()
+    }
+
+    /// The later credentials, by their owner's key and then by name. Shared ones come first.
+    pub fn after(&self, owner: Option<String>, name: String) -> impl Iterator<Item = &Credential> {
+        let key = (owner.as_deref().map(UserKey::of), name, owner);
+        let later = self.names.range((Excluded(key), Unbounded));
+        later.filter_map(|(_, id)| self.get(id))
+    }
+
+    /// All users' credentials of this name, and the shared one, ordered by ID.
+    pub fn named(&self, name: &str) -> impl Iterator<Item = &Credential> {
+        let ids = self.by_name.candidates(name);
+        ids.filter_map(|id| self.get(id)).filter(move |found| found.name == name)
+    }
+
+    /// The credentials that hold signing keys, each with the time from which it signs, in that
+    /// order.
+    pub fn signing_keys(&self) -> impl Iterator<Item = (Micros, &Credential)> {
+        let first = (None, signing_key_name(Micros(0)), None);
+        self.names.range(first..).map_while(|(_, id)| {
+            let credential = self.get(id)?;
+            Some((credential.signs_from()?, credential))
+        })
     }
 }
 
@@ -126,12 +198,6 @@ impl State {
         let ids = self.credentials.by_owner.candidates(owner);
         let similar = ids.filter_map(|id| self.credentials.get(id));
         similar.filter(move |credential| self.is_owned_by(credential.owner.as_deref(), owner))
-    }
-
-    /// All users' credentials of this name, and the shared one, ordered by ID.
-    pub fn credentials_named(&self, name: &str) -> impl Iterator<Item = &Credential> {
-        let ids = self.credentials.by_name.candidates(name);
-        ids.filter_map(|id| self.credentials.get(id)).filter(move |found| found.name == name)
     }
 
     /// Checks that there is room for `count` more credentials with `bytes` more bytes. `name`
@@ -152,16 +218,6 @@ impl State {
         }
         self.check_room(Bound::TokenRows, count)?;
         self.check_room(Bound::TokenRowsBytes, bytes)
-    }
-
-    /// The credentials that hold signing keys, each with the time from which it signs, in that
-    /// order.
-    pub fn signing_keys(&self) -> impl Iterator<Item = (Micros, &Credential)> {
-        let first = (None, signing_key_name(Micros(0)), None);
-        self.credentials.names.range(first..).map_while(|(_, id)| {
-            let credential = self.credentials.get(id)?;
-            Some((credential.signs_from()?, credential))
-        })
     }
 
     /// Applies a command about credentials or their keys.
@@ -223,7 +279,7 @@ impl State {
         if let Some(owner) = &put.owner {
             self.register_user(entry, owner, None);
         }
-        self.credentials.insert(credential);
+        self.credentials.insert(entry, credential);
         let first = self.next_index(entry);
 
         self.credential_record(
@@ -251,7 +307,7 @@ impl State {
     /// Checks that a value is within its limits, and is encrypted with the newest data key.
     pub(crate) fn check_sealed(&self, put: &CredentialPut) -> Result<(), CommandResult> {
         check(put, self.sealed_bytes_max(&put.name)).map_err(CommandResult::Rejected)?;
-        let newest = self.vault.as_ref().and_then(VaultRow::newest);
+        let newest = self.credentials.vault.as_ref().and_then(VaultRow::newest);
         if newest.is_none() || newest != sealed_by(&put.sealed) {
             return Err(CommandResult::Stale);
         }
@@ -276,7 +332,7 @@ impl State {
         if owner.is_none() {
             self.set_team(entry, actor, TeamObject::Credential(name.into()), None);
         }
-        self.credentials.remove(&id);
+        self.credentials.remove(entry, &id);
 
         self.credential_record(
             entry,
@@ -333,8 +389,7 @@ impl State {
     pub(crate) fn rename_credentials(&mut self, entry: &mut Entry, from: &str, to: &str) {
         for mut credential in self.credentials_of(from).cloned().collect::<Vec<_>>() {
             credential.owner = Some(to.into());
-            entry.touch(Row::Credential(credential.id));
-            self.credentials.insert(credential);
+            self.credentials.insert(entry, credential);
         }
     }
 
@@ -348,15 +403,15 @@ impl State {
         if let Err(rejection) = checked {
             return CommandResult::Rejected(rejection);
         }
-        let newest = self.vault.as_ref().and_then(VaultRow::newest).unwrap_or(0);
+        let newest = self.credentials.vault.as_ref().and_then(VaultRow::newest).unwrap_or(0);
         let revision = u64::from(newest);
-        let keys = self.vault.as_ref().map_or(0, |vault| vault.keys.len());
-        let is_same = self.vault.as_ref().is_none_or(|vault| vault.id == put.vault);
+        let keys = self.credentials.vault.as_ref().map_or(0, |vault| vault.keys.len());
+        let is_same = self.credentials.vault.as_ref().is_none_or(|vault| vault.id == put.vault);
         if keys > 1 || !is_same || newest.checked_add(1) != Some(put.key.number) {
             return CommandResult::Conflict { revision };
         }
-        let old = describe::vault(self.vault.as_ref());
-        let vault = self.vault.get_or_insert_with(|| VaultRow {
+        let old = describe::vault(self.credentials.vault.as_ref());
+        let vault = self.credentials.vault.get_mut(entry).get_or_insert_with(|| VaultRow {
             id: put.vault,
             keys: Vec::new(),
             recovery: Vec::new(),
@@ -365,9 +420,8 @@ impl State {
         vault.keys.push(put.key);
         vault.recovery = put.recovery;
         vault.shown &= !put.leaked;
-        entry.touch(Row::Vault);
         let revision = revision.saturating_add(1);
-        let mut new = describe::vault(self.vault.as_ref());
+        let mut new = describe::vault(self.credentials.vault.as_ref());
         new.extend(put.leaked.then(|| ("reason", "leaked".into())));
         self.vault_record(entry, &put.actor, AdminAction::VaultRotate, "", revision, &(old, new));
         CommandResult::Put { revision, changed: true }
@@ -379,7 +433,7 @@ impl State {
         if let Err(rejection) = too_large("values", values.len(), limits::RESEALED) {
             return CommandResult::Rejected(rejection);
         }
-        let newest = self.vault.as_ref().and_then(VaultRow::newest);
+        let newest = self.credentials.vault.as_ref().and_then(VaultRow::newest);
         for value in values {
             let old = self.credentials.get(&value.credential);
             let most = match old {
@@ -388,15 +442,14 @@ impl State {
             };
             let fits = value.sealed.len() <= most && sealed_by(&value.sealed) == newest;
             if old.is_none() && fits {
-                self.reseal_request(entry, value);
+                self.requests.reseal(entry, value);
                 continue;
             }
             let old = old.filter(|old| fits && old.version == value.version);
             let Some(old) = old.filter(|old| sealed_by(&old.sealed) != newest).cloned() else {
                 continue;
             };
-            self.credentials.insert(Credential { sealed: value.sealed, ..old });
-            entry.touch(Row::Credential(value.credential));
+            self.credentials.insert(entry, Credential { sealed: value.sealed, ..old });
         }
         let revision = u64::from(newest.unwrap_or(0));
         CommandResult::Put { revision, changed: true }
@@ -404,24 +457,22 @@ impl State {
 
     /// Removes the older data keys, if no value is encrypted with them any more.
     fn vault_forget(&mut self, entry: &mut Entry) -> CommandResult {
-        let Some(newest) = self.vault.as_ref().and_then(VaultRow::newest) else {
+        let Some(newest) = self.credentials.vault.as_ref().and_then(VaultRow::newest) else {
             return CommandResult::NotFound;
         };
         if self.sealed_values().any(|(.., sealed)| sealed_by(sealed) != Some(newest)) {
             return CommandResult::Stale;
         }
-        let keys = self.vault.iter_mut().map(|vault| &mut vault.keys);
-        for keys in keys {
-            keys.retain(|key| key.number == newest);
+        if let Some(vault) = self.credentials.vault.get_mut(entry) {
+            vault.keys.retain(|key| key.number == newest);
         }
-        entry.touch(Row::Vault);
         CommandResult::Put { revision: newest.into(), changed: true }
     }
 
     /// Marks the recovery key as shown, so that it is never shown again.
     fn recovery_shown(&mut self, entry: &mut Entry, actor: &str) -> CommandResult {
-        let old = describe::vault(self.vault.as_ref());
-        let Some(vault) = self.vault.as_mut() else {
+        let old = describe::vault(self.credentials.vault.as_ref());
+        let Some(mut vault) = self.credentials.vault.as_ref().cloned() else {
             return CommandResult::NotFound;
         };
         let revision = vault.newest().map_or(0, u64::from);
@@ -429,8 +480,8 @@ impl State {
             return CommandResult::Put { revision, changed: false };
         }
         vault.shown = true;
-        entry.touch(Row::Vault);
-        let fields = (old, describe::vault(self.vault.as_ref()));
+        self.credentials.vault.set(entry, Some(vault));
+        let fields = (old, describe::vault(self.credentials.vault.as_ref()));
         self.vault_record(entry, actor, AdminAction::RecoveryShown, "", revision, &fields);
         CommandResult::Put { revision, changed: true }
     }
@@ -445,8 +496,7 @@ impl State {
         owner: Option<&str>,
         name: &str,
     ) {
-        entry.touch(Row::Credential(id));
-        self.forget_lease(entry, id);
+        self.connectors.forget_lease(entry, id);
         if !is_oauth(name) {
             self.void_requests_with_credential(entry, owner);
         }

@@ -15,142 +15,116 @@ use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::cluster::genesis::too_large;
-use crate::command::{GuardrailScope, RELEASE_2_0, TeamObject};
+use crate::command::{GuardrailScope, RELEASE_2_0, TeamObject, Upstream};
 use crate::command::{
     ServerId, ServerOption, ServerPut, Statefulness, StdioDefinition, StdioOption, StdioReach,
     Transport,
 };
 use crate::effects::{Bound, CommandResult, Rejection};
 use crate::grants::indexes::in_use_by;
-use crate::rows::{Row, Server};
+use crate::rows::encoding::raw_key;
+use crate::rows::{InlineRows, Row, Rows, Server, row, table};
+use crate::table::InlineTable;
+use crate::topics::Topic;
 use crate::{State, limits};
 
-impl State {
-    pub(crate) fn server_put(&mut self, entry: &mut Entry, put: ServerPut) -> CommandResult {
-        if let Err(rejection) = check(&put) {
-            return CommandResult::Rejected(rejection);
+/// Stands for a server's definition. No such host can exist, so a call to it goes nowhere.
+const WITHHELD_URL: &str = "https://definition-not-restored.invalid/";
+
+/// The upstream servers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ServerTables {
+    pub(crate) rows: Rows<row::Server>,
+    by_name: InlineTable<String, ServerId>,
+    /// The hash of each server's most recent tool list.
+    pub(crate) manifests: InlineRows<row::Manifest>,
+}
+
+table! {
+    Server: ServerId => Server, in servers.rows;
+    key: b"s" + raw_key;
+    codec: value(|server| server.id);
+    kind: Server;
+    archive: Private(|server| Some(without_definition(server)));
+    insert: |state, entry, _, server| state.servers.insert(entry, server);
+    topics:
+        // A rule may give a server of this name to users who do not have it yet.
+        |_, id, changed| changed.extend([Topic::Server(*id), Topic::SsoAccess]);
+}
+
+table! {
+    Manifest: ServerId => [u8; 32], in servers.manifests;
+    key: b"q" + raw_key;
+    codec: pair();
+    kind: LogProgress;
+    archive: WriteOnce;
+}
+
+/// Any part of a URL, a command line or a header can be a secret.
+fn without_definition(server: &Server) -> Server {
+    let withheld = Upstream::Http { url: WITHHELD_URL.into(), headers: Vec::new() };
+    let upstream = if server.upstream == Upstream::Hooks { Upstream::Hooks } else { withheld };
+    let name = server.name.clone();
+    let created = server.created;
+    let revision = server.revision;
+    Server { id: server.id, name, upstream, created, revision }
+}
+
+impl ServerTables {
+    pub(crate) fn insert(&mut self, entry: &mut Entry, server: Server) {
+        if let Some(old) = self.rows.get(&server.id) {
+            self.by_name.remove(&old.name);
         }
-        // A change that was proposed before the upgrade can still be approved after it.
-        if self.version() >= RELEASE_2_0 && self.needs_plain_http(put.server, &put.upstream) {
-            return CommandResult::Rejected(Rejection::PlainHttp);
-        }
-        let old = self.servers.get(&put.server);
-        let revision = old.map_or(0, |server| server.revision);
-        if put.expected != revision {
-            return CommandResult::Conflict { revision };
-        }
-        if let Some(holder) = self.server_names.get(&put.name).filter(|id| **id != put.server) {
-            return CommandResult::NameTaken { server: *holder };
-        }
-        if old.is_none() && self.is_full(Bound::Servers) {
-            return self.full(Bound::Servers);
-        }
-        let created = old.map_or(entry.t, |server| server.created);
-        let ServerPut { actor, server: id, name, upstream, .. } = put;
-        let mut server = Server { id, name, upstream, created, revision };
-        if old == Some(&server) {
-            return CommandResult::Put { revision, changed: false };
-        }
-        let revision = revision.saturating_add(1);
-        server.revision = revision;
-        let old_name = old.map(|server| server.name.clone());
-        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
-        if let Some(old_name) = old_name {
-            self.server_names.remove(&old_name);
-        }
-        let name = &server.name.clone();
-        self.server_names.insert(name.clone(), id);
-        self.servers.insert(id, server);
-        let act =
-            ServerAdminEvent { actor: &actor, action: AdminAction::ServerPut, name, revision };
-        self.server_record(entry, id, before, act);
-        CommandResult::Put { revision, changed: true }
+        self.by_name.insert(server.name.clone(), server.id);
+        self.rows.insert(entry, server.id, server);
     }
 
-    /// Fails while an unrevoked grant uses the server, even an expired grant, because that can be
-    /// extended. Revoked grants keep the ID of the removed server.
-    pub(crate) fn server_remove(
-        &mut self,
-        entry: &mut Entry,
-        actor: &str,
-        id: ServerId,
-        expected: Option<u64>,
-    ) -> CommandResult {
-        let Some(revision) = self.servers.get(&id).map(|server| server.revision) else {
-            return CommandResult::NotFound;
-        };
-        if expected.is_some_and(|expected| expected != revision) {
-            return CommandResult::Conflict { revision };
-        }
-        let active = self.grants_on(id).filter(|grant| grant.revoked_at.is_none());
-        if let Some(in_use) = in_use_by(active) {
-            return in_use;
-        }
-        self.set_team(entry, actor, TeamObject::Server(id), None);
-        self.set_guardrails(entry, actor, "", &GuardrailScope::Server(id), Default::default());
-        self.connector_remove(entry, actor, id);
-        self.inventory_remove(entry, id);
-        self.forget_first_lists(entry, id);
-        let before = (self.row_digest(&Row::Server(id)), self.server_fields(&id));
-        let Server { name, .. } = self.servers.remove(&id).expect("it is there, above");
-        self.server_names.remove(&name);
-        if self.manifests.remove(&id).is_some() {
-            entry.touch(Row::Manifest(id));
-        }
-        if self.software.remove(&id).is_some() {
-            entry.touch(Row::Software(id));
-        }
-        let act =
-            ServerAdminEvent { actor, action: AdminAction::ServerRemove, name: &name, revision };
-        self.server_record(entry, id, before, act);
-        CommandResult::Put { revision, changed: true }
+    fn remove(&mut self, entry: &mut Entry, id: ServerId) -> Option<Server> {
+        let server = self.rows.remove(entry, &id)?;
+        self.by_name.remove(&server.name);
+        self.manifests.remove(entry, &id);
+        Some(server)
     }
 
-    pub(crate) fn process_restart(
-        &self,
-        entry: &mut Entry,
-        actor: &str,
-        id: ServerId,
-    ) -> CommandResult {
-        if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
-            return CommandResult::Rejected(rejection);
-        }
-        let Some(server) = self.servers.get(&id) else {
-            return CommandResult::NotFound;
-        };
-        let name = describe::single("name", server.name.clone());
-        let target = text::server(&id);
-        let event = AdminEvent {
-            actor,
-            action: AdminAction::ProcessRestart,
-            target: &target,
-            name: &server.name,
-        };
-        self.described_record(entry, event, &(name.clone(), name))
+    pub(crate) fn set_manifest(&mut self, entry: &mut Entry, server: ServerId, hash: [u8; 32]) {
+        self.manifests.insert(entry, server, hash);
     }
 
-    fn server_record(
-        &mut self,
-        entry: &mut Entry,
-        id: ServerId,
-        former: (Option<[u8; 32]>, DescribedFields),
-        act: ServerAdminEvent<'_>,
-    ) {
-        let (before, old) = former;
-        let row = Row::Server(id);
-        let after = self.row_digest(&row);
-        entry.touch(row);
-        let ServerAdminEvent { actor, action, name, revision } = act;
-        let target = &text::server(&id);
-        self.described_change(
-            entry,
-            &(old, self.server_fields(&id)),
-            &AdminChange { actor, action, target, name, revision, before, after },
-        );
+    pub(crate) fn share(&mut self, from: &Self, id: ServerId) {
+        self.rows.share(&from.rows, &id);
+        self.by_name.extend(from.rows.get(&id).map(|server| (server.name.clone(), id)));
     }
 
-    pub(crate) fn server_fields(&self, id: &ServerId) -> DescribedFields {
-        let Some(server) = self.server(id) else {
+    /// The hash of a server's most recent tool list.
+    #[must_use]
+    pub fn manifest(&self, server: &ServerId) -> Option<&[u8; 32]> {
+        self.manifests.get(server)
+    }
+
+    /// A server by id.
+    #[must_use]
+    pub fn get(&self, id: &ServerId) -> Option<&Server> {
+        self.rows.get(id)
+    }
+
+    /// A server by name.
+    #[must_use]
+    pub fn by_name(&self, name: &str) -> Option<&Server> {
+        self.by_name.get(name).and_then(|id| self.rows.get(id))
+    }
+
+    /// All servers, ordered by id.
+    pub fn iter(&self) -> impl Iterator<Item = &Server> {
+        self.rows.values()
+    }
+
+    /// The servers of an archived state that was read without its private rows.
+    pub fn without_definition(&self) -> impl Iterator<Item = &Server> {
+        self.iter().filter(|server| server.upstream.url() == Some(WITHHELD_URL))
+    }
+
+    pub(crate) fn fields(&self, id: &ServerId) -> DescribedFields {
+        let Some(server) = self.get(id) else {
             return DescribedFields::new();
         };
         let upstream = &server.upstream;
@@ -194,6 +168,121 @@ impl State {
             ("timeout_s", timeout),
         ]);
         fields
+    }
+}
+
+impl State {
+    pub(crate) fn server_put(&mut self, entry: &mut Entry, put: ServerPut) -> CommandResult {
+        if let Err(rejection) = check(&put) {
+            return CommandResult::Rejected(rejection);
+        }
+        // A change that was proposed before the upgrade can still be approved after it.
+        if self.version() >= RELEASE_2_0 && self.needs_plain_http(put.server, &put.upstream) {
+            return CommandResult::Rejected(Rejection::PlainHttp);
+        }
+        let old = self.servers.rows.get(&put.server);
+        let revision = old.map_or(0, |server| server.revision);
+        if put.expected != revision {
+            return CommandResult::Conflict { revision };
+        }
+        if let Some(holder) = self.servers.by_name.get(&put.name).filter(|id| **id != put.server) {
+            return CommandResult::NameTaken { server: *holder };
+        }
+        if old.is_none() && self.is_full(Bound::Servers) {
+            return self.full(Bound::Servers);
+        }
+        let created = old.map_or(entry.t, |server| server.created);
+        let ServerPut { actor, server: id, name, upstream, .. } = put;
+        let mut server = Server { id, name, upstream, created, revision };
+        if old == Some(&server) {
+            return CommandResult::Put { revision, changed: false };
+        }
+        let revision = revision.saturating_add(1);
+        server.revision = revision;
+
+        let before = (self.row_digest(&Row::Server(id)), self.servers.fields(&id));
+
+        let name = &server.name.clone();
+        self.servers.insert(entry, server);
+        let act =
+            ServerAdminEvent { actor: &actor, action: AdminAction::ServerPut, name, revision };
+        self.server_record(entry, id, before, act);
+        CommandResult::Put { revision, changed: true }
+    }
+
+    /// Fails while an unrevoked grant uses the server, even an expired grant, because that can be
+    /// extended. Revoked grants keep the ID of the removed server.
+    pub(crate) fn server_remove(
+        &mut self,
+        entry: &mut Entry,
+        actor: &str,
+        id: ServerId,
+        expected: Option<u64>,
+    ) -> CommandResult {
+        let Some(revision) = self.servers.rows.get(&id).map(|server| server.revision) else {
+            return CommandResult::NotFound;
+        };
+        if expected.is_some_and(|expected| expected != revision) {
+            return CommandResult::Conflict { revision };
+        }
+        let active = self.grants.on_server(id).filter(|grant| grant.revoked_at.is_none());
+        if let Some(in_use) = in_use_by(active) {
+            return in_use;
+        }
+        self.set_team(entry, actor, TeamObject::Server(id), None);
+        self.set_guardrails(entry, actor, "", &GuardrailScope::Server(id), Default::default());
+        self.connector_remove(entry, actor, id);
+        self.tools.remove_server(entry, id);
+        self.access.forget_first_lists(entry, id);
+        let before = (self.row_digest(&Row::Server(id)), self.servers.fields(&id));
+        let Server { name, .. } = self.servers.remove(entry, id).expect("it is there, above");
+        self.software.remove(entry, id);
+        let act =
+            ServerAdminEvent { actor, action: AdminAction::ServerRemove, name: &name, revision };
+        self.server_record(entry, id, before, act);
+        CommandResult::Put { revision, changed: true }
+    }
+
+    pub(crate) fn process_restart(
+        &self,
+        entry: &mut Entry,
+        actor: &str,
+        id: ServerId,
+    ) -> CommandResult {
+        if let Err(rejection) = too_large("actor", actor.len(), limits::NAME_BYTES) {
+            return CommandResult::Rejected(rejection);
+        }
+        let Some(server) = self.servers.rows.get(&id) else {
+            return CommandResult::NotFound;
+        };
+        let name = describe::single("name", server.name.clone());
+        let target = text::server(&id);
+        let event = AdminEvent {
+            actor,
+            action: AdminAction::ProcessRestart,
+            target: &target,
+            name: &server.name,
+        };
+        self.described_record(entry, event, &(name.clone(), name))
+    }
+
+    fn server_record(
+        &mut self,
+        entry: &mut Entry,
+        id: ServerId,
+        former: (Option<[u8; 32]>, DescribedFields),
+        act: ServerAdminEvent<'_>,
+    ) {
+        let (before, old) = former;
+        let row = Row::Server(id);
+        let after = self.row_digest(&row);
+        let ServerAdminEvent { actor, action, name, revision } = act;
+        let target = &text::server(&id);
+        self.described_change(
+            entry,
+            &(old, self.servers.fields(&id)),
+            &AdminChange { actor, action, target, name, revision, before, after },
+        );
     }
 }
 

@@ -20,10 +20,8 @@ use crate::command::{
     OnChange, RELEASE_2_0, ServerId, ServerPut, TOOL_VARIANTS, Tool, ToolHashes, ToolState,
     ToolVariants, is_text_name,
 };
-use crate::dispatch::tools::ToolTables;
 use crate::effects::CommandResult;
-use crate::rows::Row;
-use crate::rows::tools::ToolRow;
+use crate::servers::tool_table::ToolTables;
 use crate::table::StateTable;
 use crate::topics::Topic;
 use crate::{State, limits};
@@ -42,39 +40,10 @@ fn text_bytes(definition: &Definition) -> usize {
 }
 
 impl ToolTables {
-    pub(crate) fn insert_inventory(&mut self, inventory: Inventory) -> ToolRow {
-        self.inventories.insert(inventory.server, inventory);
-        ToolRow::Inventory(inventory.server)
-    }
-
-    pub(crate) fn insert_tool(&mut self, tool: Tool) -> ToolRow {
-        let row = ToolRow::Tool(tool.server, tool.name.clone());
-        self.listed.get_or_default(tool.server).insert(tool.name.clone(), tool);
-        row
-    }
-
-    /// Stores a tool's variants, or removes the row if they are empty.
-    pub(crate) fn insert_variants(&mut self, variants: ToolVariants) -> ToolRow {
-        let server = variants.server;
-        let name = variants.name.clone();
-        let all = self.variants.get_or_default(server);
-        if variants.is_empty() {
-            all.remove(&name);
-        } else {
-            all.insert(name.clone(), variants);
-        }
-        if all.is_empty() {
-            self.variants.remove(&server);
-        }
-        ToolRow::Variants(server, name)
-    }
-}
-
-impl State {
     /// A server's tool pinning state. A server without a stored one only records changes.
     #[must_use]
     pub fn inventory(&self, server: ServerId) -> Inventory {
-        let kept = self.tools.inventories.get(&server).copied();
+        let kept = self.inventories.get(&server).copied();
         kept.unwrap_or(Inventory {
             server,
             on_change: OnChange::Note,
@@ -84,18 +53,18 @@ impl State {
     }
 
     /// A server's tools, ordered by name.
-    pub fn tools_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
+    pub fn of_server(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
         self.pins_of(server).filter(|tool| !is_text_name(&tool.name))
     }
 
     /// All that is pinned of a server, ordered by name: its tools, instructions and skills.
     pub fn pins_of(&self, server: ServerId) -> impl Iterator<Item = &Tool> {
-        self.tools.listed.get(&server).into_iter().flat_map(StateTable::values)
+        self.listed.get(&server).into_iter().flat_map(StateTable::values)
     }
 
     /// The tools of all servers, ordered by server and name, from this one on.
-    pub(crate) fn tools_from(&self, server: ServerId, name: &str) -> impl Iterator<Item = &Tool> {
-        self.tools.listed.range(server..).flat_map(move |(id, tools)| {
+    pub(crate) fn starting_at(&self, server: ServerId, name: &str) -> impl Iterator<Item = &Tool> {
+        self.listed.range(server..).flat_map(move |(id, tools)| {
             let first = if *id == server { name } else { "" };
             tools.range(String::from(first)..).map(|(_, tool)| tool)
         })
@@ -103,14 +72,14 @@ impl State {
 
     /// One tool of a server.
     #[must_use]
-    pub fn tool(&self, server: ServerId, name: &str) -> Option<&Tool> {
-        self.tools.listed.get(&server)?.get(name)
+    pub fn get(&self, server: ServerId, name: &str) -> Option<&Tool> {
+        self.listed.get(&server)?.get(name)
     }
 
     /// A tool's further definitions, if it has any.
     #[must_use]
     pub fn variants(&self, server: ServerId, name: &str) -> Option<&ToolVariants> {
-        self.tools.variants.get(&server)?.get(name)
+        self.variants.get(&server)?.get(name)
     }
 
     /// A tool's accepted definitions.
@@ -138,11 +107,42 @@ impl State {
         self.accepted_of(tool).chain(self.waiting_of(tool))
     }
 
+    /// One hash over the definitions that a reviewer sees: each tool's pending definitions, or else
+    /// its accepted one. It does not depend on which caller listed the tools last.
+    #[must_use]
+    pub fn inventory_hash(&self, server: ServerId) -> [u8; 32] {
+        let shown = self.pins_of(server).flat_map(|tool| {
+            let mut hashes: BTreeSet<_> = self.waiting_of(tool).map(|one| one.hash).collect();
+            if hashes.is_empty() {
+                hashes.extend(tool.accepted.as_ref().map(|one| one.hash));
+            }
+            hashes
+        });
+        shown.fold(Sha256::new(), Sha256::chain_update).finalize().into()
+    }
+
+    /// A copy of a tool's rows; empty ones for a tool that is first seen now.
+    pub(crate) fn copy_rows(&self, server: ServerId, name: String, now: Micros) -> ToolPins {
+        let variants = self.variants(server, &name).cloned();
+        let variants = variants.unwrap_or_else(|| ToolVariants::none(server, name.clone()));
+        let tool = self.get(server, &name).cloned().unwrap_or(Tool {
+            server,
+            name,
+            accepted: None,
+            offered: None,
+            first_seen: now,
+            changed: None,
+        });
+        ToolPins { tool, variants }
+    }
+}
+
+impl State {
     /// The definition that most needs a review: one that some caller receives, and that is not
     /// accepted.
     #[must_use]
-    pub fn awaited<'s>(&'s self, tool: &'s Tool) -> Option<&'s Definition> {
-        let variants = self.variants(tool.server, &tool.name).into_iter();
+    pub fn pending_definition<'s>(&'s self, tool: &'s Tool) -> Option<&'s Definition> {
+        let variants = self.tools.variants(tool.server, &tool.name).into_iter();
         let used = variants.flat_map(|all| all.waiting.iter().filter(|one| all.is_used(one)));
         let all = tool.offered.iter().chain(used);
         all.min_by_key(|one| !self.state_of(tool, one).is_held())
@@ -151,7 +151,7 @@ impl State {
     /// Whether the tool is in quarantine for some or all callers.
     #[must_use]
     pub fn is_quarantined(&self, tool: &Tool) -> bool {
-        let awaited = self.awaited(tool);
+        let awaited = self.pending_definition(tool);
         awaited.is_some_and(|one| self.state_of(tool, one).is_held())
     }
 
@@ -159,19 +159,19 @@ impl State {
     #[must_use]
     pub fn state_of(&self, tool: &Tool, listed: &Definition) -> ToolState {
         let listed = Some((listed.hash, listed.shape));
-        self.standing(tool.server, Some(tool), listed).0
+        self.pin_state(tool.server, Some(tool), listed).0
     }
 
     /// The state of a tool that is listed with this hash and shape, and the accepted definition
     /// that applies to it.
     #[must_use]
-    pub fn standing<'s>(
+    pub fn pin_state<'s>(
         &'s self,
         server: ServerId,
         tool: Option<&'s Tool>,
         listed: Option<([u8; 32], [u8; 32])>,
     ) -> (ToolState, Option<&'s Definition>) {
-        let inventory = self.inventory(server);
+        let inventory = self.tools.inventory(server);
         let has_other_directives = |one: &Definition, hash: [u8; 32]| {
             self.version() >= CLIENT_VIEWS
                 && one.hash.last_chunk::<SHARED_HASH_BYTES>() == hash.last_chunk()
@@ -181,8 +181,8 @@ impl State {
                 (inventory.on_change == OnChange::Text && one.shape == shape)
                     || has_other_directives(one, hash)
             };
-            let same = self.accepted_of(tool).find(|one| one.hash == hash);
-            same.or_else(|| self.accepted_of(tool).find(is_reworded))
+            let same = self.tools.accepted_of(tool).find(|one| one.hash == hash);
+            same.or_else(|| self.tools.accepted_of(tool).find(is_reworded))
         });
         let accepted = nearest.or_else(|| tool?.accepted.as_ref());
         let state = inventory.state_of(accepted, listed);
@@ -195,9 +195,9 @@ impl State {
     /// A tool's state and accepted definition for callers that have no definition of their own.
     #[must_use]
     pub fn pin(&self, server: ServerId, name: &str) -> (ToolState, Option<&Definition>) {
-        let tool = self.tool(server, name);
+        let tool = self.tools.get(server, name);
         let offered = tool.and_then(|tool| tool.offered.as_ref());
-        let pin = self.standing(server, tool, offered.map(|one| (one.hash, one.shape)));
+        let pin = self.pin_state(server, tool, offered.map(|one| (one.hash, one.shape)));
         // If the inventory is full, the server may list a tool that is not stored.
         let has_room = || self.tools.listed.get(&server).map_or(0, StateTable::len) < limits::TOOLS;
         if tool.is_none()
@@ -222,14 +222,14 @@ impl State {
         if is_text_name(name) && self.version() >= RELEASE_2_0 {
             return (ToolState::Unlisted, None);
         }
-        let own = self.variants(server, name).and_then(|variants| {
+        let own = self.tools.variants(server, name).and_then(|variants| {
             let listed_to = |account: Account| variants.listed_to(caller_digest(&account));
             let hash = listed_to(Account::Grant(*grant))
-                .or_else(|| listed_to(self.account_of(self.grant(grant)?)))?;
-            let tool = self.tool(server, name)?;
-            let own = self.definitions_of(tool).find(|one| one.hash == *hash);
+                .or_else(|| listed_to(self.account_of(self.grants.get(grant)?)))?;
+            let tool = self.tools.get(server, name)?;
+            let own = self.tools.definitions_of(tool).find(|one| one.hash == *hash);
             let own = own.map_or((DROPPED, DROPPED), |own| (own.hash, own.shape));
-            Some(self.standing(server, Some(tool), Some(own)))
+            Some(self.pin_state(server, Some(tool), Some(own)))
         });
         own.unwrap_or_else(|| self.pin(server, name))
     }
@@ -237,12 +237,12 @@ impl State {
     /// Whether a finding quarantines a tool in a first list. Other findings are informational.
     #[must_use]
     pub fn quarantines(&self, finding: &str) -> bool {
-        !(self.takes_notes() && NOTES.iter().any(|word| finding.starts_with(word)))
+        !(self.has_informational_findings() && NOTES.iter().any(|word| finding.starts_with(word)))
     }
 
     /// Whether all nodes distinguish informational findings from those that quarantine.
     #[must_use]
-    pub fn takes_notes(&self) -> bool {
+    pub fn has_informational_findings(&self) -> bool {
         self.version() >= TOOL_VARIANTS
     }
 
@@ -259,14 +259,14 @@ impl State {
     /// The bytes that a tool counts towards its server's limit. Accepting the tool never increases
     /// them.
     fn tool_bytes(&self, tool: &Tool) -> usize {
-        let each = self.definitions_of(tool).map(text_bytes);
+        let each = self.tools.definitions_of(tool).map(text_bytes);
         if self.version() >= TOOL_VARIANTS { each.sum() } else { each.max().unwrap_or(0) }
     }
 
     /// How long the text of a further definition of this tool may be.
-    fn room_for(&self, server: ServerId, name: &str) -> usize {
+    fn text_room_for(&self, server: ServerId, name: &str) -> usize {
         let counts = |tool: &&Tool| tool.name != name || self.version() >= TOOL_VARIANTS;
-        let tools = self.pins_of(server).filter(counts);
+        let tools = self.tools.pins_of(server).filter(counts);
         let (one, all) = self.definition_limits();
         one.min(all.saturating_sub(tools.map(|tool| self.tool_bytes(tool)).sum()))
     }
@@ -274,11 +274,11 @@ impl State {
     /// Whether a definition was stored without its text, and there is room for it now.
     #[must_use]
     pub fn wants_text(&self, server: ServerId, name: &str, hash: &[u8; 32], bytes: usize) -> bool {
-        let tool = self.tool(server, name).into_iter();
-        let mut stored = tool.flat_map(|tool| self.definitions_of(tool));
+        let tool = self.tools.get(server, name).into_iter();
+        let mut stored = tool.flat_map(|tool| self.tools.definitions_of(tool));
         stored.any(|one| one.hash == *hash && one.text.is_none())
             && self.version() >= TOOL_VARIANTS
-            && bytes <= self.room_for(server, name)
+            && bytes <= self.text_room_for(server, name)
     }
 
     /// Whether listing a tool with this hash would change nothing. Without a caller, the list is
@@ -291,15 +291,15 @@ impl State {
         hash: &[u8; 32],
         caller: Option<&ListCaller>,
     ) -> bool {
-        let Some(tool) = self.tool(server, name) else {
+        let Some(tool) = self.tools.get(server, name) else {
             return false;
         };
-        let notes = self.inventory(server).on_change == OnChange::Note;
-        if notes && self.waiting_of(tool).any(|one| one.hash == *hash) {
+        let notes = self.tools.inventory(server).on_change == OnChange::Note;
+        if notes && self.tools.waiting_of(tool).any(|one| one.hash == *hash) {
             return false;
         }
         let is_common = tool.listed().is_some_and(|one| one.hash == *hash);
-        let Some(variants) = self.variants(server, name) else {
+        let Some(variants) = self.tools.variants(server, name) else {
             return is_common && !(notes && tool.offered.is_some());
         };
         let has_unused = variants.waiting.iter().any(|one| !variants.is_used(one));
@@ -313,20 +313,6 @@ impl State {
         }
     }
 
-    /// One hash over the definitions that a reviewer sees: each tool's pending definitions, or else
-    /// its accepted one. It does not depend on which caller listed the tools last.
-    #[must_use]
-    pub fn inventory_hash(&self, server: ServerId) -> [u8; 32] {
-        let shown = self.pins_of(server).flat_map(|tool| {
-            let mut hashes: BTreeSet<_> = self.waiting_of(tool).map(|one| one.hash).collect();
-            if hashes.is_empty() {
-                hashes.extend(tool.accepted.as_ref().map(|one| one.hash));
-            }
-            hashes
-        });
-        shown.fold(Sha256::new(), Sha256::chain_update).finalize().into()
-    }
-
     pub(crate) fn server_put_with(
         &mut self,
         entry: &mut Entry,
@@ -336,7 +322,7 @@ impl State {
         let server = put.server;
         let actor = put.actor.clone();
         let result = applied(self.server_put(entry, put))?;
-        let inventory = self.inventory(server);
+        let inventory = self.tools.inventory(server);
         if inventory.on_change != on_change {
             let fields = (describe::pinning(inventory.on_change), describe::pinning(on_change));
             let event = AdminEvent {
@@ -346,15 +332,15 @@ impl State {
                 name: on_change.name(),
             };
             self.described_record(entry, event, &fields);
-            self.decided_on(entry, Inventory { on_change, ..inventory });
+            self.store_pinning_decision(entry, Inventory { on_change, ..inventory });
         }
         Ok(result)
     }
 
-    pub(crate) fn decided_on(&mut self, entry: &mut Entry, mut inventory: Inventory) {
+    pub(crate) fn store_pinning_decision(&mut self, entry: &mut Entry, mut inventory: Inventory) {
         inventory.decisions = inventory.decisions.saturating_add(1);
         entry.changed.insert(Topic::Server(inventory.server));
-        entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+        self.tools.inventories.insert(entry, inventory.server, inventory);
         self.void_outdated_requests(entry);
     }
 
@@ -367,13 +353,13 @@ impl State {
     ) -> CommandStepResult {
         let server = listing.server;
         let first = self.next_index(entry);
-        self.server(&server).ok_or(CommandResult::NotFound)?;
+        self.servers.get(&server).ok_or(CommandResult::NotFound)?;
         within("tools", listing.tools.len(), limits::TOOLS)?;
         for (name, definition) in &listing.tools {
             within("tool", name.len(), limits::TOOL_NAME_BYTES)?;
             within("findings", definition.findings.join(" ").len(), limits::FINDINGS_BYTES)?;
         }
-        let mut inventory = self.inventory(server);
+        let mut inventory = self.tools.inventory(server);
         let is_first = match scope {
             Some(scope) => self.is_first_list(server, scope),
             None => listing.is_personal || inventory.is_in_first_list(entry.t),
@@ -384,20 +370,21 @@ impl State {
             Micros(entry.t.0.saturating_add(limits::FIRST_LIST_US))
         };
         if is_first && let Some(scope) = scope {
-            self.limit_first_list(entry, server, scope, ends);
+            self.access.limit_first_list(entry, server, scope, ends);
         }
         if !matches!(scope, Some(ListScope::Instructions | ListScope::Skills)) {
             inventory.first_list_ends = Some(inventory.first_list_ends.unwrap_or(ends).min(ends));
-            entry.touch(Row::Tools(self.tools.insert_inventory(inventory)));
+            self.tools.inventories.insert(entry, inventory.server, inventory);
         }
         for name in listing.gone {
-            if self.tool(server, &name).is_some_and(|tool| tool.accepted.is_none()) {
+            if self.tools.get(server, &name).is_some_and(|tool| tool.accepted.is_none()) {
                 self.tool_remove(entry, server, name);
             }
         }
         for (name, definition) in listing.tools {
             // Another user's first list does not accept what waits for a review.
-            let takes_new = is_first && (scope.is_none() || self.tool(server, &name).is_none());
+            let takes_new =
+                is_first && (scope.is_none() || self.tools.get(server, &name).is_none());
             self.tool_listed(entry, server, name, definition, caller, takes_new);
         }
         self.void_outdated_requests(entry);
@@ -417,11 +404,11 @@ impl State {
         let brings_text =
             listed.text.is_some() && self.wants_text(server, &name, &hash, text_bytes(&listed));
         let is_known = self.is_listing_unchanged(server, &name, &hash, caller) && !brings_text;
-        let others = self.pins_of(server).filter(|tool| tool.name != name);
+        let others = self.tools.pins_of(server).filter(|tool| tool.name != name);
         if is_known || others.count() >= limits::TOOLS {
             return;
         }
-        if listed.text.is_none() || text_bytes(&listed) > self.room_for(server, &name) {
+        if listed.text.is_none() || text_bytes(&listed) > self.text_room_for(server, &name) {
             let is_former = self.version() < TOOL_VARIANTS;
             let finding = if is_former { FORMER_TOO_LARGE } else { TOO_LARGE };
             listed.text = None;
@@ -431,8 +418,8 @@ impl State {
         let is_left_out = |pinned: &ToolHashes| {
             self.version() >= RELEASE_2_0 && is_text_name(&name) && !pinned.contains_key(&name)
         };
-        let pinned = self.pinned_hashes(server).filter(|pinned| !is_left_out(pinned));
-        let trust = if self.inventory(server).on_change == OnChange::Note {
+        let pinned = self.tools.pinned_hashes(server).filter(|pinned| !is_left_out(pinned));
+        let trust = if self.tools.inventory(server).on_change == OnChange::Note {
             ListTrust::Always
         } else if let Some(pinned) = pinned {
             let is_pinned = pinned.get(&name).is_some_and(|all| all.contains(&hash));
@@ -442,10 +429,10 @@ impl State {
         } else {
             ListTrust::AsStored
         };
-        let old = self.tool(server, &name);
+        let old = self.tools.get(server, &name);
         let was_stored =
-            old.is_some_and(|old| self.definitions_of(old).any(|one| one.hash == hash));
-        let mut pins = self.pins(server, name, entry.t);
+            old.is_some_and(|old| self.tools.definitions_of(old).any(|one| one.hash == hash));
+        let mut pins = self.tools.copy_rows(server, name, entry.t);
         if pins.tool.is_review_over(entry.t) {
             pins.end_review();
         }
@@ -461,21 +448,6 @@ impl State {
         self.pins_put(entry, pins, is_news.then_some(hash));
     }
 
-    /// A copy of a tool's rows; empty ones for a tool that is first seen now.
-    pub(crate) fn pins(&self, server: ServerId, name: String, now: Micros) -> ToolPins {
-        let variants = self.variants(server, &name).cloned();
-        let variants = variants.unwrap_or_else(|| ToolVariants::none(server, name.clone()));
-        let tool = self.tool(server, &name).cloned().unwrap_or(Tool {
-            server,
-            name,
-            accepted: None,
-            offered: None,
-            first_seen: now,
-            changed: None,
-        });
-        ToolPins { tool, variants }
-    }
-
     pub(crate) fn tools_accept(
         &mut self,
         entry: &mut Entry,
@@ -484,17 +456,20 @@ impl State {
         hash: [u8; 32],
         names: &[String],
     ) -> CommandStepResult {
-        self.check_looked_at(server, hash)?;
+        self.check_reviewed_hash(server, hash)?;
         for name in names {
-            let listed =
-                self.tool(server, name).and_then(Tool::listed).ok_or(CommandResult::NotFound)?;
+            let listed = self
+                .tools
+                .get(server, name)
+                .and_then(Tool::listed)
+                .ok_or(CommandResult::NotFound)?;
             within(
                 "definition",
                 listed.text.as_ref().map_or(usize::MAX, String::len),
                 self.definition_limits().0,
             )?;
         }
-        let all = || self.pins_of(server).map(|tool| tool.name.clone()).collect();
+        let all = || self.tools.pins_of(server).map(|tool| tool.name.clone()).collect();
         let names = if names.is_empty() { all() } else { names.to_vec() };
         Ok(self.accept_where(entry, actor, server, names, |_, _| true))
     }
@@ -507,14 +482,14 @@ impl State {
         hash: [u8; 32],
         definitions: &[[u8; 32]],
     ) -> CommandStepResult {
-        self.check_looked_at(server, hash)?;
-        let names = self.pins_of(server).map(|tool| tool.name.clone()).collect();
+        self.check_reviewed_hash(server, hash)?;
+        let names = self.tools.pins_of(server).map(|tool| tool.name.clone()).collect();
         Ok(self.accept_where(entry, actor, server, names, |_, one| definitions.contains(one)))
     }
 
-    fn check_looked_at(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
-        self.server(&server).ok_or(CommandResult::NotFound)?;
-        let is_same = self.inventory_hash(server) == hash;
+    fn check_reviewed_hash(&self, server: ServerId, hash: [u8; 32]) -> Result<(), CommandResult> {
+        self.servers.get(&server).ok_or(CommandResult::NotFound)?;
+        let is_same = self.tools.inventory_hash(server) == hash;
         if is_same { Ok(()) } else { Err(CommandResult::Stale) }
     }
 
@@ -528,12 +503,12 @@ impl State {
     ) -> CommandResult {
         let first = self.next_index(entry);
         for name in names {
-            let tool = self.tool(server, &name).into_iter();
+            let tool = self.tools.get(server, &name).into_iter();
             // A definition whose text is not stored cannot have been reviewed.
-            let seen = tool.flat_map(|tool| self.waiting_of(tool));
+            let seen = tool.flat_map(|tool| self.tools.waiting_of(tool));
             let seen = seen.filter(|one| one.text.is_some()).map(|one| one.hash);
             for hash in seen.filter(|hash| is_wanted(&name, hash)).collect::<Vec<_>>() {
-                let mut pins = self.pins(server, name.clone(), entry.t);
+                let mut pins = self.tools.copy_rows(server, name.clone(), entry.t);
                 let old = describe::digest(pins.tool.accepted.as_ref().map(|old| &old.hash));
                 pins.accept(&hash);
                 let target = text::server(&server);
@@ -548,7 +523,7 @@ impl State {
                 self.pins_put(entry, pins, Some(hash));
             }
         }
-        self.decided_on(entry, self.inventory(server));
+        self.store_pinning_decision(entry, self.tools.inventory(server));
         self.recorded_since(entry, first)
     }
 
@@ -559,7 +534,7 @@ impl State {
     ) -> CommandStepResult {
         let server = variants.server;
         let first = self.next_index(entry);
-        let tool = self.tool(server, &variants.name).cloned();
+        let tool = self.tools.get(server, &variants.name).cloned();
         let tool = tool.ok_or(CommandResult::NotFound)?;
         let all = || variants.accepted.iter().chain(&variants.waiting);
         within("definitions", all().map(text_bytes).sum(), limits::TOOLS_BYTES)?;
@@ -581,15 +556,15 @@ impl State {
     ) -> CommandStepResult {
         let server = inventory.server;
         let first = self.next_index(entry);
-        self.server(&server).ok_or(CommandResult::NotFound)?;
+        self.servers.get(&server).ok_or(CommandResult::NotFound)?;
         within("tools", tools.len(), limits::TOOLS)?;
         within(
             "definitions",
             tools.iter().map(|tool| self.tool_bytes(tool)).sum(),
             self.definition_limits().1,
         )?;
-        self.inventory_remove(entry, server);
-        self.decided_on(entry, inventory);
+        self.tools.remove_server(entry, server);
+        self.store_pinning_decision(entry, inventory);
         for tool in tools {
             let Some(hash) = tool.listed().map(|one| one.hash) else {
                 continue;
@@ -601,38 +576,24 @@ impl State {
         Ok(self.recorded_since(entry, first))
     }
 
-    pub(crate) fn inventory_remove(&mut self, entry: &mut Entry, server: ServerId) {
-        if self.tools.inventories.remove(&server).is_some() {
-            entry.touch(Row::Tools(ToolRow::Inventory(server)));
-        }
-        if self.tools.pinned.remove(&server).is_some() {
-            entry.touch(Row::Tools(ToolRow::Pinned(server)));
-        }
-        for name in self.tools.listed.remove(&server).unwrap_or_default().keys().cloned() {
-            entry.touch(Row::Tools(ToolRow::Tool(server, name)));
-        }
-        for name in self.tools.variants.remove(&server).unwrap_or_default().keys().cloned() {
-            entry.touch(Row::Tools(ToolRow::Variants(server, name)));
-        }
-    }
-
     fn tool_remove(&mut self, entry: &mut Entry, server: ServerId, name: String) {
         self.variants_put(entry, ToolVariants::none(server, name.clone()));
-        let tools = self.tools.listed.get_or_default(server);
-        tools.remove(&name);
-        if tools.is_empty() {
-            self.tools.listed.remove(&server);
-        }
-        entry.touch(Row::Tools(ToolRow::Tool(server, name)));
+        self.tools.listed.remove(entry, (server, name));
     }
 
     /// Writes the row only if it has changed, and never below `TOOL_VARIANTS`, where it must not
     /// exist.
     fn variants_put(&mut self, entry: &mut Entry, variants: ToolVariants) {
-        let stored = self.variants(variants.server, &variants.name);
+        let stored = self.tools.variants(variants.server, &variants.name);
         let is_same = stored.map_or(variants.is_empty(), |stored| *stored == variants);
-        if !is_same && self.version() >= TOOL_VARIANTS {
-            entry.touch(Row::Tools(self.tools.insert_variants(variants)));
+        if is_same || self.version() < TOOL_VARIANTS {
+            return;
+        }
+        let key = (variants.server, variants.name.clone());
+        if variants.is_empty() {
+            self.tools.variants.remove(entry, key);
+        } else {
+            self.tools.variants.put_row(entry, key, variants);
         }
     }
 
@@ -648,20 +609,20 @@ impl State {
         let ToolPins { tool, variants } = pins;
         let server = tool.server;
         let name = tool.name.clone();
-        let before = self.tool(server, &name).and_then(|old| old.accepted.as_ref());
+        let before = self.tools.get(server, &name).and_then(|old| old.accepted.as_ref());
         let before = before.map(|accepted| accepted.hash);
         self.variants_put(entry, variants);
         if let Some(hash) = news {
-            entry.touch(Row::Tools(self.tools.insert_tool(tool)));
+            self.tools.listed.put_row(entry, (server, name.clone()), tool);
             self.record_definition(entry, server, &name, before, hash);
         }
     }
 
     /// Records the text of each definition that these pins accept, and the stored ones do not.
     fn record_newly_accepted(&self, entry: &mut Entry, pins: &ToolPins) {
-        let stored = self.tool(pins.tool.server, &pins.tool.name);
+        let stored = self.tools.get(pins.tool.server, &pins.tool.name);
         for new in pins.tool.accepted.iter().chain(&pins.variants.accepted) {
-            let mut old = stored.into_iter().flat_map(|tool| self.accepted_of(tool));
+            let mut old = stored.into_iter().flat_map(|tool| self.tools.accepted_of(tool));
             let is_recorded = old.any(|old| old.hash == new.hash && old.text.is_some());
             if let Some(text) = new.text.as_ref()
                 && !is_recorded
@@ -679,8 +640,8 @@ impl State {
         before: Option<[u8; 32]>,
         hash: [u8; 32],
     ) {
-        let found = self.tool(server, name).and_then(|tool| {
-            let listed = self.definitions_of(tool).find(|one| one.hash == hash)?;
+        let found = self.tools.get(server, name).and_then(|tool| {
+            let listed = self.tools.definitions_of(tool).find(|one| one.hash == hash)?;
             Some((self.state_of(tool, listed), listed.findings.clone()))
         });
         let Some((state, findings)) = found else {
@@ -690,8 +651,8 @@ impl State {
         let before = before.map(|before| hex(&before));
         let record = Manifest {
             server: &text::server(&server),
-            server_name: self.server(&server).map_or("", |server| &server.name),
-            tools: u32::try_from(self.pins_of(server).count()).unwrap_or(u32::MAX),
+            server_name: self.servers.get(&server).map_or("", |server| &server.name),
+            tools: u32::try_from(self.tools.pins_of(server).count()).unwrap_or(u32::MAX),
             before: before.as_deref(),
             after: &hex(&hash),
             tool: Some(ManifestTool { name, state: state.name(), findings: &findings }),

@@ -7,54 +7,92 @@ use tollbook_audit::actions::AdminAction;
 
 use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::admin_records::AdminEvent;
+use crate::audit::describe::{DescribedFields, redact};
 use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{
     Connector, CredentialId, CredentialPut, CredentialVersion, Micros, RELEASE_2_0, ServerId,
     SignInEnd,
 };
-use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
+use crate::dispatch::oauth::GATEWAY_ACTOR;
 use crate::effects::{CommandResult, Rejection};
-use crate::rows::oauth::{OAuthRow, PROVIDER_TOKENS, RenewalLease, client_secret, server_tokens};
-use crate::rows::{Credential, Row};
+use crate::rows::encoding::raw_key;
+use crate::rows::oauth::{PROVIDER_TOKENS, RenewalLease, client_secret, server_tokens};
+use crate::rows::{Credential, Rows, row, table};
+use crate::servers::credentials::CredentialTables;
+use crate::topics::Topic;
 use crate::{State, limits};
 
-impl OAuthTables {
-    pub(crate) fn insert_connector(&mut self, connector: Connector) -> OAuthRow {
-        let server = connector.server;
-        self.connectors.insert(server, connector);
-        OAuthRow::Connector(server)
-    }
-
-    pub(crate) fn insert_lease(&mut self, lease: RenewalLease) -> OAuthRow {
-        self.leases.insert(lease.credential, lease);
-        OAuthRow::Lease(lease.credential)
-    }
+/// How the gateway gets OAuth tokens for servers, and who is renewing them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ConnectorTables {
+    rows: Rows<row::Connector>,
+    leases: Rows<row::Lease>,
 }
 
-impl State {
-    /// A server's upstream OAuth configuration, if it has one.
-    #[must_use]
-    pub fn connector(&self, server: &ServerId) -> Option<&Connector> {
-        self.oauth.connectors.get(server)
+table! {
+    Connector: ServerId => Connector, in connectors.rows;
+    key: b"N" + raw_key;
+    codec: value(|connector| connector.server);
+    kind: Connector;
+    archive: Private(|_| None);
+    topics: |_, id, changed| changed.insert(Topic::Server(*id));
+}
+
+table! {
+    Lease: CredentialId => RenewalLease, in connectors.leases;
+    key: b"L" + raw_key;
+    codec: value(|lease| lease.credential);
+    kind: Session;
+    archive: Elsewhere;
+}
+
+impl ConnectorTables {
+    pub(crate) fn share(&mut self, from: &Self, server: ServerId) {
+        self.rows.share(&from.rows, &server);
     }
 
-    pub fn connectors(&self) -> impl Iterator<Item = &Connector> {
-        self.oauth.connectors.values()
+    pub(crate) fn fields(&self, server: &ServerId) -> DescribedFields {
+        self.get(server).map_or_else(DescribedFields::new, |connector| {
+            let accounts = if connector.each_owner { "per_user" } else { "shared" };
+            Vec::from([
+                ("url", redact::url(&connector.url)),
+                ("accounts", accounts.into()),
+                ("settings", redact::oauth_settings(&connector.settings)),
+            ])
+        })
+    }
+
+    /// A server's upstream OAuth configuration, if it has one.
+    #[must_use]
+    pub fn get(&self, server: &ServerId) -> Option<&Connector> {
+        self.rows.get(server)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Connector> {
+        self.rows.values()
     }
 
     /// The lease of the latest attempt to renew a credential's current tokens.
     #[must_use]
     pub fn lease(&self, credential: &CredentialId) -> Option<&RenewalLease> {
-        self.oauth.leases.get(credential)
+        self.leases.get(credential)
     }
 
+    pub(crate) fn forget_lease(&mut self, entry: &mut Entry, credential: CredentialId) {
+        self.leases.remove(entry, &credential);
+    }
+}
+
+impl CredentialTables {
     /// The credential, if it is still at this version.
     #[must_use]
-    pub fn credential_at(&self, of: CredentialVersion) -> Option<&Credential> {
-        self.credentials.get(&of.id).filter(|one| one.version == of.version)
+    pub fn at_version(&self, of: CredentialVersion) -> Option<&Credential> {
+        self.get(&of.id).filter(|one| one.version == of.version)
     }
+}
 
+impl State {
     pub(crate) fn connector_put(
         &mut self,
         entry: &mut Entry,
@@ -65,7 +103,7 @@ impl State {
         within("url", connector.url.len(), limits::URL_BYTES)?;
         within("settings", connector.settings.len(), limits::OAUTH_TEXT_BYTES)?;
         let server = connector.server;
-        let stored = self.server(&server).ok_or(CommandResult::NotFound)?;
+        let stored = self.servers.get(&server).ok_or(CommandResult::NotFound)?;
         let name = stored.name.clone();
         // Validate everything first, so that a rejected command leaves the old connection intact.
         let is_exposed = stored.upstream.url() == Some(&connector.url)
@@ -77,16 +115,16 @@ impl State {
         credentials.iter().try_for_each(|put| self.check_sealed(put))?;
         let bytes = credentials.iter().map(|put| put.sealed.len()).sum();
         self.check_credential_room(&server_tokens(&server), credentials.len(), bytes)?;
-        let old = self.connector_fields(&server);
-        let is_same = self.connector(&server).is_some_and(|old| old.id == connector.id);
+        let old = self.connectors.fields(&server);
+        let is_same = self.connectors.get(&server).is_some_and(|old| old.id == connector.id);
         self.forget_tokens(entry, server, |one| !is_same || one.owner.is_none());
-        entry.touch(Row::OAuth(self.oauth.insert_connector(connector)));
+        self.connectors.rows.insert(entry, server, connector);
         self.void_requests_at(entry, server, None);
         for put in credentials {
             self.credential_put(entry, put);
         }
         let target = text::server(&server);
-        let fields = (old, self.connector_fields(&server));
+        let fields = (old, self.connectors.fields(&server));
         let event =
             AdminEvent { actor, action: AdminAction::OAuthConnect, target: &target, name: &name };
         Ok(self.described_record(entry, event, &fields))
@@ -98,13 +136,12 @@ impl State {
         actor: &str,
         server: ServerId,
     ) -> CommandResult {
-        let fields = (self.connector_fields(&server), Vec::new());
-        if self.oauth.connectors.remove(&server).is_none() {
+        let fields = (self.connectors.fields(&server), Vec::new());
+        if self.connectors.rows.remove(entry, &server).is_none() {
             return CommandResult::NotFound;
         }
-        entry.touch(Row::OAuth(OAuthRow::Connector(server)));
         self.forget_tokens(entry, server, |_| true);
-        let name = self.server(&server).map(|server| server.name.clone()).unwrap_or_default();
+        let name = self.servers.get(&server).map(|server| server.name.clone()).unwrap_or_default();
         let event = AdminEvent {
             actor,
             action: AdminAction::OAuthDisconnect,
@@ -124,26 +161,25 @@ impl State {
     ) {
         let names = [server_tokens(&server), client_secret(&server)];
         let gone =
-            names.iter().flat_map(|name| self.credentials_named(name)).filter(|one| goes(one));
+            names.iter().flat_map(|name| self.credentials.named(name)).filter(|one| goes(one));
         for id in gone.map(|one| one.id).collect::<Vec<_>>() {
-            self.credentials.remove(&id);
-            self.forget_lease(entry, id);
-            entry.touch(Row::Credential(id));
+            self.credentials.remove(entry, &id);
+            self.connectors.forget_lease(entry, id);
         }
     }
 
-    pub(crate) fn connect(
+    pub(crate) fn store_user_tokens(
         &mut self,
         entry: &mut Entry,
         server: ServerId,
         connector: [u8; 16],
         tokens: CredentialPut,
     ) -> CommandStepResult {
-        if self.connector(&server).is_none_or(|now| now.id != connector) {
+        if self.connectors.get(&server).is_none_or(|now| now.id != connector) {
             return Err(CommandResult::NotFound);
         }
         let sso_user = tokens.owner.as_ref().and_then(|owner| self.sso_user(owner));
-        self.check_unbarred(sso_user.ok_or(CommandResult::NotFound)?, &server)?;
+        self.check_not_blocked(sso_user.ok_or(CommandResult::NotFound)?, &server)?;
         self.void_requests_at(entry, server, tokens.owner.as_deref());
         Ok(self.credential_put(entry, tokens))
     }
@@ -154,8 +190,8 @@ impl State {
         entry: &mut Entry,
         of: CredentialVersion,
     ) -> CommandStepResult {
-        self.credential_at(of).ok_or(CommandResult::NotFound)?;
-        let old = self.lease(&of.id);
+        self.credentials.at_version(of).ok_or(CommandResult::NotFound)?;
+        let old = self.connectors.lease(&of.id);
         let revision = old.map_or(0, |old| old.number);
         if old.is_some_and(|old| entry.t < old.until) {
             return Err(CommandResult::Conflict { revision });
@@ -166,17 +202,11 @@ impl State {
             until: Micros(entry.t.0.saturating_add(limits::LEASE_US)),
             failed: false,
         };
-        entry.touch(Row::OAuth(self.oauth.insert_lease(lease)));
+        self.connectors.leases.insert(entry, of.id, lease);
         Ok(CommandResult::Put { revision: lease.number, changed: true })
     }
 
-    pub(crate) fn forget_lease(&mut self, entry: &mut Entry, credential: CredentialId) {
-        if self.oauth.leases.remove(&credential).is_some() {
-            entry.touch(Row::OAuth(OAuthRow::Lease(credential)));
-        }
-    }
-
-    pub(crate) fn renewed(
+    pub(crate) fn store_renewed_tokens(
         &mut self,
         entry: &mut Entry,
         tokens: CredentialPut,
@@ -198,7 +228,7 @@ impl State {
         unanswered: bool,
     ) -> CommandStepResult {
         // A node that reports late must not end the lease of the next one.
-        let lease = self.credential_at(of).and_then(|_| self.lease(&of.id));
+        let lease = self.credentials.at_version(of).and_then(|_| self.connectors.lease(&of.id));
         let lease = lease.filter(|lease| lease.number == number && !lease.failed);
         let mut lease = *lease.ok_or(CommandResult::NotFound)?;
         let doublings = u32::try_from(number.saturating_sub(1)).unwrap_or(u32::MAX);
@@ -206,19 +236,19 @@ impl State {
         let until = Micros(entry.t.0.saturating_add(pause.min(limits::RENEWAL_PAUSE_US_MAX)));
         lease.until = if unanswered { until.max(lease.until) } else { until };
         lease.failed = true;
-        entry.touch(Row::OAuth(self.oauth.insert_lease(lease)));
+        self.connectors.leases.insert(entry, of.id, lease);
         Ok(DONE)
     }
 
     /// Removes tokens that their issuer no longer accepts. If they are the identity provider's, all
     /// sign-ins of the user end too.
-    pub(crate) fn signed_out(
+    pub(crate) fn remove_rejected_tokens(
         &mut self,
         entry: &mut Entry,
         of: CredentialVersion,
     ) -> CommandStepResult {
         let Credential { name, owner, .. } =
-            self.credential_at(of).ok_or(CommandResult::NotFound)?.clone();
+            self.credentials.at_version(of).ok_or(CommandResult::NotFound)?.clone();
         let sso_user = owner.as_ref().and_then(|owner| self.sso_user(owner));
         if let Some(sso_user) = sso_user
             && name == PROVIDER_TOKENS

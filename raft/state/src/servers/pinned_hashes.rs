@@ -12,25 +12,16 @@ use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::audit::{describe, text};
 use crate::command::{Inventory, ServerId, ToolHashes};
-use crate::dispatch::tools::ToolTables;
 use crate::effects::CommandResult;
-use crate::rows::Row;
-use crate::rows::tools::{PinnedHashes, ToolRow};
+use crate::rows::tools::PinnedHashes;
+use crate::servers::tool_table::ToolTables;
 use crate::{State, limits};
 
 impl ToolTables {
-    pub(crate) fn insert_pinned(&mut self, row: PinnedHashes) -> ToolRow {
-        let server = row.server;
-        self.pinned.insert(server, row);
-        ToolRow::Pinned(server)
-    }
-}
-
-impl State {
     /// The hashes that were set in advance for a server, if any were.
     #[must_use]
     pub fn pinned_hashes(&self, server: ServerId) -> Option<&ToolHashes> {
-        self.tools.pinned.get(&server).map(|row| &row.hashes)
+        self.pinned.get(&server).map(|row| &row.hashes)
     }
 
     /// The hashes of all definitions that are accepted, or will be when the server lists them.
@@ -45,7 +36,9 @@ impl State {
         }
         hashes
     }
+}
 
+impl State {
     pub(crate) fn tools_pin(
         &mut self,
         entry: &mut Entry,
@@ -53,7 +46,7 @@ impl State {
         server: ServerId,
         hashes: ToolHashes,
     ) -> CommandStepResult {
-        let name = self.server(&server).map(|server| server.name.clone());
+        let name = self.servers.get(&server).map(|server| server.name.clone());
         let name = name.ok_or(CommandResult::NotFound)?;
         within("tools", hashes.len(), limits::TOOLS)?;
         for (tool, of_tool) in &hashes {
@@ -64,7 +57,7 @@ impl State {
             let count: usize = all.values().map(BTreeSet::len).sum();
             describe::single("hashes", count.to_string())
         };
-        let fields = (count(&self.accepted_hashes(server)), count(&hashes));
+        let fields = (count(&self.tools.accepted_hashes(server)), count(&hashes));
         let first = self.next_index(entry);
         let target = text::server(&server);
         let event =
@@ -72,17 +65,17 @@ impl State {
         self.described_record(entry, event, &fields);
         let is_pinned =
             |tool: &str, hash: &[u8; 32]| hashes.get(tool).is_some_and(|all| all.contains(hash));
-        let tools = self.pins_of(server).map(|tool| tool.name.clone());
+        let tools = self.tools.pins_of(server).map(|tool| tool.name.clone());
         let tools: Vec<String> = tools.collect();
         self.accept_where(entry, actor, server, tools.clone(), is_pinned);
         for tool in tools {
             self.withdraw_where(entry, actor, server, &tool, |hash| !is_pinned(&tool, hash));
         }
-        let old = self.inventory(server);
+        let old = self.tools.inventory(server);
         let first_list_ends = Some(old.first_list_ends.map_or(entry.t, |end| end.min(entry.t)));
         let inventory = Inventory { first_list_ends, ..old };
-        self.decided_on(entry, inventory);
-        entry.touch(Row::Tools(self.tools.insert_pinned(PinnedHashes { server, hashes })));
+        self.store_pinning_decision(entry, inventory);
+        self.tools.pinned.insert(entry, server, PinnedHashes { server, hashes });
         Ok(self.recorded_since(entry, first))
     }
 
@@ -95,11 +88,11 @@ impl State {
         name: &str,
         is_withdrawn: impl Fn(&[u8; 32]) -> bool,
     ) {
-        let tool = self.tool(server, name).into_iter();
-        let accepted = tool.flat_map(|tool| self.accepted_of(tool));
+        let tool = self.tools.get(server, name).into_iter();
+        let accepted = tool.flat_map(|tool| self.tools.accepted_of(tool));
         let accepted = accepted.map(|one| one.hash).filter(is_withdrawn);
         for hash in accepted.collect::<Vec<_>>() {
-            let mut pins = self.pins(server, name.into(), entry.t);
+            let mut pins = self.tools.copy_rows(server, name.into(), entry.t);
             pins.withdraw(&hash);
             let fields = (describe::digest(Some(&hash)), describe::digest(None));
             let event = AdminEvent {

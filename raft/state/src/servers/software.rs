@@ -22,7 +22,8 @@ use crate::command::{
     SoftwareNotice, SoftwareReport,
 };
 use crate::effects::CommandResult;
-use crate::rows::Row;
+use crate::rows::encoding::raw_key;
+use crate::rows::{Rows, row, table};
 use crate::{State, limits};
 
 /// A report, with what the state knows about its circumstances.
@@ -40,18 +41,42 @@ struct VersionChange {
     skipped: u64,
 }
 
-impl State {
+/// The versions that each server has run.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SoftwareTable {
+    rows: Rows<row::Software>,
+}
+
+table! {
+    Software: ServerId => SoftwareHistory, in software.rows;
+    key: b"@" + raw_key;
+    codec: value(|history| history.server);
+    kind: Software;
+    archive: WriteOnce;
+}
+
+impl SoftwareTable {
+    pub(super) fn remove(&mut self, entry: &mut Entry, server: ServerId) {
+        self.rows.remove(entry, &server);
+    }
+
+    pub(crate) fn share(&mut self, from: &Self, server: ServerId) {
+        self.rows.share(&from.rows, &server);
+    }
+
     /// The versions of a server, oldest first. Empty if none was seen.
     #[must_use]
-    pub fn software_versions(&self, server: &ServerId) -> &[SoftwareEntry] {
-        self.software.get(server).map_or(&[], |it| &it.versions)
+    pub fn versions(&self, server: &ServerId) -> &[SoftwareEntry] {
+        self.rows.get(server).map_or(&[], |it| &it.versions)
     }
 
     /// The histories of all servers that have one.
-    pub fn software_histories(&self) -> impl Iterator<Item = &SoftwareHistory> {
-        self.software.values()
+    pub fn histories(&self) -> impl Iterator<Item = &SoftwareHistory> {
+        self.rows.values()
     }
+}
 
+impl State {
     /// Whether `node` should commit this report. Most handshakes only repeat what is known.
     #[must_use]
     pub fn is_software_news(&self, report: &SoftwareReport, node: u32, now: Micros) -> bool {
@@ -65,11 +90,11 @@ impl State {
         node: u32,
         time: Micros,
     ) -> Option<(SoftwareHistory, Option<VersionChange>)> {
-        let server = self.server(&report.server)?;
+        let server = self.servers.get(&report.server)?;
         if server.revision != report.revision || report.software == ObservedSoftware::default() {
             return None;
         }
-        let before = self.software.get(&report.server);
+        let before = self.software.rows.get(&report.server);
         let mut history = before.cloned().unwrap_or(SoftwareHistory {
             server: report.server,
             versions: Vec::new(),
@@ -96,8 +121,7 @@ impl State {
         if let Some((change, version)) = change.zip(history.versions.last()) {
             self.software_record(entry, report.server, &version.software, &change);
         }
-        self.software.insert(report.server, history);
-        entry.touch(Row::Software(report.server));
+        self.software.rows.insert(entry, report.server, history);
         Ok(DONE)
     }
 
@@ -107,7 +131,7 @@ impl State {
         entry: &mut Entry,
         mut history: SoftwareHistory,
     ) -> CommandStepResult {
-        let server = self.server(&history.server);
+        let server = self.servers.get(&history.server);
         let revision = server.ok_or(CommandResult::NotFound)?.revision;
         let versions = &mut history.versions;
         within("versions", versions.len(), limits::SOFTWARE_VERSIONS)?;
@@ -120,8 +144,7 @@ impl State {
         for version in history.versions.iter().filter(|it| it.is_current()) {
             self.software_record(entry, history.server, &version.software, &change);
         }
-        entry.touch(Row::Software(history.server));
-        self.software.insert(history.server, history);
+        self.software.rows.insert(entry, history.server, history);
         Ok(DONE)
     }
 
@@ -136,7 +159,7 @@ impl State {
         let sha256 = package.map(|it| hex(&it.sha256)).unwrap_or_default();
         let record = SoftwareRecord {
             server: &text::server(&server),
-            server_name: self.server(&server).map_or("", |server| &server.name),
+            server_name: self.servers.get(&server).map_or("", |server| &server.name),
             change: change.kind,
             reported_name: software.reported_name.as_deref(),
             reported_version: software.reported_version.as_deref(),

@@ -56,7 +56,9 @@ impl<'a> TeamCheck<'a> {
     }
 
     pub(crate) fn own(&self, object: &TeamObject) -> TeamCheckResult {
-        allowed_if(self.state.team_of(object) == Some(self.name) || self.created.contains(object))
+        allowed_if(
+            self.state.teams.team_of(object) == Some(self.name) || self.created.contains(object),
+        )
     }
 
     pub(crate) fn server(&self, id: ServerId) -> TeamCheckResult {
@@ -85,13 +87,14 @@ impl<'a> TeamCheck<'a> {
 
     pub(crate) fn has_part_of(&self, id: &GrantId) -> bool {
         self.state
-            .grant(id)
+            .grants
+            .get(id)
             .is_some_and(|grant| self.state.team_parts(grant, self.name).next().is_some())
     }
 
     /// A token, its binding and its expiry count for all of a grant's servers.
     pub(crate) fn whole_grant(&self, id: &GrantId) -> TeamCheckResult {
-        let grant = self.state.grant(id).filter(|grant| grant.has_token());
+        let grant = self.state.grants.get(id).filter(|grant| grant.has_token());
         let team = grant.and_then(|grant| self.state.team_of_grant(grant));
         if team == Some(self.name) || self.new_grants.contains_key(id) {
             return Ok(());
@@ -103,15 +106,18 @@ impl<'a> TeamCheck<'a> {
     pub(crate) fn gives_access_to(&mut self, user: &str) {
         let groups = self.state.groups_for_rules(Some(user)).unwrap_or_default();
         // Only its user can collect a grant's token, so a team without listed groups may offer one.
-        let has_limit = self.state.groups_of_team(self.name).is_some();
+        let has_limit = self.state.sso_rules.groups_of_team(self.name).is_some();
         self.needs_central |= has_limit && !self.state.may_team_give_access(self.name, &groups);
     }
 
     /// A lock of the team. One from before a move stops calls that are no longer the team's.
     pub(crate) fn lock(&self, id: LockId) -> TeamCheckResult {
         self.own(&TeamObject::Lock(id))?;
-        let server =
-            self.state.lock(id).and_then(|lock| self.state.server(&lock.terms.target.server?));
+        let server = self
+            .state
+            .locks
+            .get(id)
+            .and_then(|lock| self.state.servers.get(&lock.terms.target.server?));
         let server = if self.state.version() >= RELEASE_1_2 { server } else { None };
         server.map_or(Ok(()), |server| self.server(server.id))
     }

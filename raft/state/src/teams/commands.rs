@@ -16,7 +16,7 @@ impl State {
     /// Checks that a team may send these commands as one change. Returns whether a central
     /// administrator must approve it.
     pub fn check_team_commands(&self, team: &str, commands: &[Command]) -> Result<bool, TeamFault> {
-        allowed_if(self.has_team(team))?;
+        allowed_if(self.teams.contains(team))?;
         let mut check = TeamCheck::new(self, team);
         for command in commands {
             StateChange::of(command).rules().team_scope(&mut check)?;
@@ -44,12 +44,12 @@ impl State {
     /// The team whose queue has this request for a call, a change or access.
     #[must_use]
     pub fn team_of_request(&self, id: &str) -> Option<&str> {
-        if let Some(request) = self.request(id) {
-            return self.team_of_server(self.grant(&request.grant)?.server);
+        if let Some(request) = self.requests.get(id) {
+            return self.teams.team_of_server(self.grants.get(&request.grant)?.server);
         }
-        let request = self.console.changes.get(id)?;
+        let request = self.changes.get(id)?;
         if let ProposedChange::Access(access) = &request.change {
-            return self.team_of_server(access.server);
+            return self.teams.team_of_server(access.server);
         }
         request.team.as_ref().map(|origin| &*origin.team)
     }
@@ -62,7 +62,7 @@ impl State {
     ) -> impl Iterator<Item = &'s Grant> {
         let parts = self.parts_of(grant).map(|(_, part)| part);
         let parts = parts.filter(|part| grant.has_token() || part.id == grant.id);
-        parts.filter(move |part| self.team_of_server(part.server) == Some(team))
+        parts.filter(move |part| self.teams.team_of_server(part.server) == Some(team))
     }
 
     pub(super) fn on_behalf(
@@ -102,7 +102,7 @@ impl State {
         let change = StateChange::of(&command);
         // A team can revoke only its own parts of a shared grant.
         if let StateChange::Grant(GrantChange::Revoke { actor, grant: id }) = change
-            && let Some(grant) = self.grant(&id)
+            && let Some(grant) = self.grants.get(&id)
             && self.team_of_grant(grant) != Some(team)
         {
             let servers = Vec::from_iter(self.team_parts(grant, team).map(|part| part.server));

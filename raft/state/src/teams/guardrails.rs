@@ -10,7 +10,6 @@ use smallvec::SmallVec;
 use tollbook_audit::actions::AdminAction;
 use tollbook_audit::namespaces::Namespace;
 
-use super::table::StoredTeamRow;
 use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::describe::{self, DescribedFields};
@@ -19,7 +18,7 @@ use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{GuardrailScope, LimitRow, RuleRow, ServerId, split_row};
 use crate::errors::TeamFault;
-use crate::rows::TeamRow;
+use crate::teams::table::TeamTables;
 use crate::{CommandResult, Grant, Policy, State, limits};
 
 /// The scope as the `target` of audit records.
@@ -68,6 +67,38 @@ impl<'s> StoredStack<'s> {
     }
 }
 
+impl TeamTables {
+    /// Where each guardrail applies, by the name of its policy.
+    #[must_use]
+    pub fn guardrails(&self) -> BTreeMap<&str, BTreeSet<GuardrailScope>> {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for (scope, policies) in self.guardrails.iter() {
+            for policy in policies {
+                all.entry(policy.as_str()).or_default().insert(scope.clone());
+            }
+        }
+        all
+    }
+
+    #[must_use]
+    pub fn is_guardrail(&self, policy: &str) -> bool {
+        self.guardrails.values().any(|policies| policies.contains(policy))
+    }
+
+    /// Whether the policy would no longer apply somewhere with these scopes.
+    #[must_use]
+    pub fn detaches(&self, policy: &str, scopes: &BTreeSet<GuardrailScope>) -> bool {
+        let mut old = self.guardrails.iter();
+        !scopes.contains(&GuardrailScope::All)
+            && old.any(|(scope, policies)| policies.contains(policy) && !scopes.contains(scope))
+    }
+
+    pub(super) fn guardrail_fields(&self, scope: &GuardrailScope) -> DescribedFields {
+        let policies = self.guardrails.get(scope).into_iter().flatten();
+        describe::single("policies", Vec::from_iter(policies.map(String::as_str)).join(", "))
+    }
+}
+
 impl State {
     #[must_use]
     pub fn stack_of(&self, grant: &Grant) -> StoredStack<'_> {
@@ -78,8 +109,8 @@ impl State {
     #[must_use]
     pub fn stack(&self, server: ServerId, policy: Option<&str>) -> StoredStack<'_> {
         StoredStack {
-            own: policy.and_then(|name| self.policy(name)),
-            namespace: policy.and_then(|name| self.namespace_of_policy(name)),
+            own: policy.and_then(|name| self.policies.get(name)),
+            namespace: policy.and_then(|name| self.teams.namespace_of_policy(name)),
             guardrails: self.guardrails_on(server),
         }
     }
@@ -93,12 +124,12 @@ impl State {
         }
         let mut add = |scope| {
             for name in self.teams.guardrails.get(&scope).into_iter().flatten() {
-                found.extend(self.policy(name));
+                found.extend(self.policies.get(name));
             }
         };
         add(GuardrailScope::All);
         add(GuardrailScope::Server(server));
-        if let Some(team) = self.team_of_server(server) {
+        if let Some(team) = self.teams.team_of_server(server) {
             add(GuardrailScope::Team(team.into()));
         }
         if found.len() > 1 {
@@ -106,31 +137,6 @@ impl State {
             found.dedup_by_key(|policy| &policy.name);
         }
         found
-    }
-
-    /// Where each guardrail applies, by the name of its policy.
-    #[must_use]
-    pub fn guardrails(&self) -> BTreeMap<&str, BTreeSet<GuardrailScope>> {
-        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
-        for (scope, policies) in self.teams.guardrails.iter() {
-            for policy in policies {
-                all.entry(policy.as_str()).or_default().insert(scope.clone());
-            }
-        }
-        all
-    }
-
-    #[must_use]
-    pub fn is_guardrail(&self, policy: &str) -> bool {
-        self.teams.guardrails.values().any(|policies| policies.contains(policy))
-    }
-
-    /// Whether the policy would no longer apply somewhere with these scopes.
-    #[must_use]
-    pub fn detaches(&self, policy: &str, scopes: &BTreeSet<GuardrailScope>) -> bool {
-        let mut old = self.teams.guardrails.iter();
-        !scopes.contains(&GuardrailScope::All)
-            && old.any(|(scope, policies)| policies.contains(policy) && !scopes.contains(scope))
     }
 
     pub(super) fn guardrail_put(
@@ -145,16 +151,16 @@ impl State {
         within("teams and servers", scopes.len(), limits::GUARDRAIL_SCOPES)?;
         let exists = |scope: &GuardrailScope| match scope {
             GuardrailScope::All => true,
-            GuardrailScope::Team(team) => self.has_team(team),
-            GuardrailScope::Server(id) => self.server(id).is_some(),
+            GuardrailScope::Team(team) => self.teams.contains(team),
+            GuardrailScope::Server(id) => self.servers.get(id).is_some(),
         };
-        if self.policy(policy).is_none() || !scopes.iter().all(exists) {
+        if self.policies.get(policy).is_none() || !scopes.iter().all(exists) {
             return Err(CommandResult::NotFound);
         }
-        if self.team_of_policy(policy).is_some() && !scopes.is_empty() {
+        if self.teams.team_of_policy(policy).is_some() && !scopes.is_empty() {
             return Err(TeamFault::TeamGuardrail.into());
         }
-        let old = self.guardrails().remove(policy).unwrap_or_default();
+        let old = self.teams.guardrails().remove(policy).unwrap_or_default();
         for scope in scopes.difference(&old) {
             let others = self.teams.guardrails.get(scope).map_or(0, BTreeSet::len);
             let what = "guardrails in one place";
@@ -180,13 +186,13 @@ impl State {
         scope: &GuardrailScope,
         policies: BTreeSet<String>,
     ) {
-        let before = self.guardrail_fields(scope);
+        let before = self.teams.guardrail_fields(scope);
         if policies.is_empty() {
-            self.teams.remove(entry, TeamRow::Guardrails(scope.clone()));
+            self.teams.guardrails.remove(entry, scope);
         } else {
-            entry.touch(self.teams.insert(StoredTeamRow::Guardrails(scope.clone(), policies)));
+            self.teams.guardrails.insert(entry, scope.clone(), policies);
         }
-        let fields = (before, self.guardrail_fields(scope));
+        let fields = (before, self.teams.guardrail_fields(scope));
         if fields.0 != fields.1 {
             let event = AdminEvent {
                 actor,
@@ -196,10 +202,5 @@ impl State {
             };
             self.described_record(entry, event, &fields);
         }
-    }
-
-    pub(super) fn guardrail_fields(&self, scope: &GuardrailScope) -> DescribedFields {
-        let policies = self.teams.guardrails.get(scope).into_iter().flatten();
-        describe::single("policies", Vec::from_iter(policies.map(String::as_str)).join(", "))
     }
 }

@@ -11,6 +11,7 @@ use crate::apply_helpers::{CommandStepResult, within};
 use crate::audit::entry::Entry;
 use crate::command::RELEASE_1_1;
 use crate::errors::TeamFault;
+use crate::users::token_access::SsoRuleTables;
 use crate::{CommandResult, State, limits};
 
 const TEAM_FIELD: &str = "team";
@@ -48,33 +49,35 @@ pub fn join_sso_rules(
     Some(central.to_string())
 }
 
-impl State {
+impl SsoRuleTables {
     /// See [`split_sso_rules`].
     #[must_use]
-    pub fn sso_rule_parts(&self) -> Option<(Value, BTreeMap<String, Vec<Value>>)> {
-        split_sso_rules(&self.sign_in_rules()?.text)
+    pub fn parts(&self) -> Option<(Value, BTreeMap<String, Vec<Value>>)> {
+        split_sso_rules(&self.get()?.text)
     }
 
+    /// Whether the team has grant rules, or a role rule names it.
+    #[must_use]
+    pub fn mention_team(&self, team: &str) -> bool {
+        self.parts().is_some_and(|(central, of_teams)| {
+            let mut roles = central.get("roles").and_then(Value::as_array).into_iter().flatten();
+            of_teams.contains_key(team)
+                || roles.any(|rule| rule.get(TEAM_FIELD).is_some_and(|it| it == team))
+        })
+    }
+}
+
+impl State {
     /// Adds the teams' rules to a new central document. One that has rules of teams comes from a
     /// restore, and is complete.
     #[must_use]
     pub fn with_team_rules(&self, text: String) -> String {
         let joined = || {
-            let (_, stored) = self.sso_rule_parts().filter(|(_, stored)| !stored.is_empty())?;
+            let (_, stored) = self.sso_rules.parts().filter(|(_, stored)| !stored.is_empty())?;
             let (central, _) = split_sso_rules(&text).filter(|(_, given)| given.is_empty())?;
             join_sso_rules(central, stored)
         };
         (self.version() >= RELEASE_1_1).then(joined).flatten().unwrap_or(text)
-    }
-
-    /// Whether the team has grant rules, or a role rule names it.
-    #[must_use]
-    pub fn sso_rules_name_team(&self, team: &str) -> bool {
-        self.sso_rule_parts().is_some_and(|(central, of_teams)| {
-            let mut roles = central.get("roles").and_then(Value::as_array).into_iter().flatten();
-            of_teams.contains_key(team)
-                || roles.any(|rule| rule.get(TEAM_FIELD).is_some_and(|it| it == team))
-        })
     }
 
     pub(super) fn team_rules_put(
@@ -85,7 +88,7 @@ impl State {
         rules: &str,
     ) -> CommandStepResult {
         within("rules", rules.len(), limits::TEAM_RULES_BYTES)?;
-        let parts = if self.has_team(team) { self.sso_rule_parts() } else { None };
+        let parts = if self.teams.contains(team) { self.sso_rules.parts() } else { None };
         let (central, mut of_teams) = parts.ok_or(CommandResult::NotFound)?;
         of_teams.insert(team.into(), serde_json::from_str(rules).or(Err(TeamFault::Central))?);
         let text = join_sso_rules(central, of_teams).ok_or(TeamFault::Central)?;

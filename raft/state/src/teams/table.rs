@@ -1,145 +1,127 @@
 //! The rows of teams, their objects, guardrails and further roles.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound::{Included, Unbounded};
 
-use serde::{Deserialize, Serialize};
-
+use crate::audit::baseline_cursor::TeamRow;
 use crate::audit::entry::Entry;
+use crate::codec::encode;
 use crate::command::{
-    FormerNamespaces, FurtherRole, GrantId, GuardrailScope, PolicyMark, TeamObject,
+    FormerNamespaces, FurtherRole, GrantId, GuardrailScope, PolicyMark, RoleAssignment, StaffRole,
+    TeamObject,
 };
-use crate::rows::{Row, TeamRow};
-use crate::table::{KeyTable, StateTable};
+use crate::rows::encoding::postcard_key;
+use crate::rows::{Rows, row, table};
+use crate::table::KeyTable;
+use crate::topics::Topic;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct TeamTables {
+pub struct TeamTables {
     /// By the team's name.
-    pub(crate) descriptions: StateTable<String, String>,
-    pub(crate) owners: StateTable<TeamObject, String>,
+    pub(crate) descriptions: Rows<row::Team>,
+    pub(crate) owners: Rows<row::TeamObject>,
     /// The names of the policies. No set is empty.
-    pub(crate) guardrails: StateTable<GuardrailScope, BTreeSet<String>>,
+    pub(crate) guardrails: Rows<row::Guardrails>,
     /// By the user's name in their role assignment.
-    pub(crate) roles: StateTable<String, Vec<FurtherRole>>,
+    pub(crate) roles: Rows<row::FurtherRoles>,
     /// Only in a team's view: the grants that have further servers outside it.
-    pub(crate) shared_grants: KeyTable<GrantId>,
+    pub(super) shared_grants: KeyTable<GrantId>,
     /// By the name of a removed team, which a later team may have.
-    pub(crate) namespaces: StateTable<String, String>,
+    pub(super) namespaces: Rows<row::Namespace>,
     /// No value is empty.
-    pub(crate) former_marks: StateTable<PolicyMark, FormerNamespaces>,
+    pub(super) former_marks: Rows<row::FormerMarks>,
     /// An index of `former_marks` by the earliest of their times.
-    pub(crate) former_marks_by_end: KeyTable<(u64, PolicyMark)>,
+    pub(super) former_marks_by_end: KeyTable<(u64, PolicyMark)>,
 }
 
-/// A row's stored value. New variants go at the end.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum StoredTeamRow {
-    Team(String, String),
-    Object(TeamObject, String),
-    Guardrails(GuardrailScope, BTreeSet<String>),
-    Roles(String, Vec<FurtherRole>),
-    Namespace(String, String),
-    FormerMarks(PolicyMark, FormerNamespaces),
+table! {
+    Team: String => String, in teams.descriptions;
+    key: b"#\x01\x00" + postcard_key;
+    codec: tagged_pair(0);
+    kind: Team;
+    archive: WriteOnce;
 }
 
-impl From<TeamRow> for Row {
-    fn from(row: TeamRow) -> Self {
-        Self::Team(Box::new(row))
-    }
+table! {
+    TeamObject: TeamObject => String, in teams.owners;
+    key: b"#\x01\x01" + postcard_key;
+    codec: tagged_pair(1);
+    kind: TeamObject;
+    archive: WriteOnce;
+    topics: |_, object, changed| match object {
+        TeamObject::Server(id) => changed.extend([Topic::Server(*id), Topic::SsoAccess]),
+        TeamObject::Policy(name) => changed.extend([Topic::Policy(name.clone()), Topic::SsoAccess]),
+        TeamObject::Credential(_) | TeamObject::Lock(_) => {}
+    };
+}
+
+table! {
+    Guardrails: GuardrailScope => BTreeSet<String>, in teams.guardrails;
+    key: b"#\x01\x02" + postcard_key;
+    codec: tagged_pair(2);
+    kind: TeamObject;
+    archive: WriteOnce;
+    topics: |_, scope, changed| match scope {
+        GuardrailScope::All | GuardrailScope::Team(_) => changed.insert(Topic::All),
+        GuardrailScope::Server(id) => changed.insert(Topic::Server(*id)),
+    };
+}
+
+table! {
+    FurtherRoles: String => Vec<FurtherRole>, in teams.roles;
+    key: b"#\x01\x03" + postcard_key;
+    codec: tagged_pair(3);
+    kind: Role;
+    archive: WriteOnce;
+}
+
+table! {
+    Namespace: String => String, in teams.namespaces;
+    key: b"#\x01\x04" + postcard_key;
+    codec: tagged_pair(4);
+    kind: TeamObject;
+    archive: WriteOnce;
+}
+
+table! {
+    FormerMarks: PolicyMark => FormerNamespaces, in teams.former_marks;
+    key: b"#\x01\x05" + postcard_key;
+    codec: tagged_pair(5);
+    kind: TeamObject;
+    archive: WriteOnce;
+    insert: |state, entry, mark, former| state.teams.store_former_marks(entry, mark, former);
 }
 
 impl TeamTables {
-    pub(crate) fn insert(&mut self, stored: StoredTeamRow) -> Row {
-        Row::from(match stored {
-            StoredTeamRow::Team(name, description) => {
-                self.descriptions.insert(name.clone(), description);
-                TeamRow::Team(name)
-            }
-            StoredTeamRow::Object(object, team) => {
-                self.owners.insert(object.clone(), team);
-                TeamRow::Object(object)
-            }
-            StoredTeamRow::Guardrails(scope, policies) => {
-                self.guardrails.insert(scope.clone(), policies);
-                TeamRow::Guardrails(scope)
-            }
-            StoredTeamRow::Roles(user, roles) => {
-                self.roles.insert(user.clone(), roles);
-                TeamRow::Roles(user)
-            }
-            StoredTeamRow::Namespace(team, namespace) => {
-                self.namespaces.insert(team.clone(), namespace);
-                TeamRow::Namespace(team)
-            }
-            StoredTeamRow::FormerMarks(mark, former) => {
-                self.remove_former_marks(&mark);
-                let end = former.values().min();
-                self.former_marks_by_end.extend(end.map(|end| (*end, mark.clone())));
-                self.former_marks.insert(mark.clone(), former);
-                TeamRow::FormerMarks(mark)
-            }
-        })
-    }
-
-    fn remove_former_marks(&mut self, mark: &PolicyMark) -> bool {
-        let end = self.former_marks.remove(mark).and_then(|former| former.into_values().min());
-        end.is_some_and(|end| self.former_marks_by_end.remove(&(end, mark.clone())))
-    }
-
-    pub(crate) fn get(&self, row: &TeamRow) -> Option<StoredTeamRow> {
-        Some(match row {
-            TeamRow::Team(name) => {
-                StoredTeamRow::Team(name.clone(), self.descriptions.get(name)?.clone())
-            }
-            TeamRow::Object(object) => {
-                StoredTeamRow::Object(object.clone(), self.owners.get(object)?.clone())
-            }
-            TeamRow::Guardrails(scope) => {
-                StoredTeamRow::Guardrails(scope.clone(), self.guardrails.get(scope)?.clone())
-            }
-            TeamRow::Roles(user) => {
-                StoredTeamRow::Roles(user.clone(), self.roles.get(user)?.clone())
-            }
-            TeamRow::Namespace(team) => {
-                StoredTeamRow::Namespace(team.clone(), self.namespaces.get(team)?.clone())
-            }
-            TeamRow::FormerMarks(mark) => {
-                StoredTeamRow::FormerMarks(mark.clone(), self.former_marks.get(mark)?.clone())
-            }
-        })
-    }
-
-    pub(crate) fn remove(&mut self, entry: &mut Entry, row: TeamRow) {
-        let existed = match &row {
-            TeamRow::Team(name) => self.descriptions.remove(name).is_some(),
-            TeamRow::Object(object) => self.owners.remove(object).is_some(),
-            TeamRow::Guardrails(scope) => self.guardrails.remove(scope).is_some(),
-            TeamRow::Roles(user) => self.roles.remove(user).is_some(),
-            TeamRow::Namespace(team) => self.namespaces.remove(team).is_some(),
-            TeamRow::FormerMarks(mark) => self.remove_former_marks(mark),
-        };
-        if existed {
-            entry.touch(row.into());
+    /// Removes the row if there is no former namespace.
+    pub(super) fn store_former_marks(
+        &mut self,
+        entry: &mut Entry,
+        mark: PolicyMark,
+        former: FormerNamespaces,
+    ) {
+        let old = self.former_marks.remove(entry, &mark);
+        if let Some(end) = old.and_then(|old| old.into_values().min()) {
+            self.former_marks_by_end.remove(&(end, mark.clone()));
         }
-    }
-
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
-        let roles = self.roles.keys().cloned().map(TeamRow::Roles);
-        let namespaces = self.namespaces.keys().cloned().map(TeamRow::Namespace);
-        self.described_from(&TeamRow::FIRST).chain(roles).chain(namespaces).map(Row::from)
+        if let Some(end) = former.values().min() {
+            self.former_marks_by_end.insert((*end, mark.clone()));
+            self.former_marks.insert(entry, mark, former);
+        }
     }
 
     /// What configuration files can describe, encoded. `is_assigned` selects the users.
     pub(crate) fn configuration(&self, is_assigned: impl Fn(&str) -> bool) -> Vec<Vec<u8>> {
-        let described = self.described_from(&TeamRow::FIRST);
-        let described = described.filter(|row| {
-            !matches!(row, TeamRow::Object(TeamObject::Lock(_)) | TeamRow::FormerMarks(_))
-        });
-        let roles = self.roles.keys().filter(|user| is_assigned(user)).cloned().map(TeamRow::Roles);
-        described.chain(roles).map(|row| crate::codec::encode(&self.get(&row))).collect()
+        // Pending plans of earlier releases have hashed each row as a tagged option.
+        let teams = self.descriptions.iter().map(|row| encode(&Some((0_u8, row))));
+        let objects = self.owners.iter().filter(|(it, _)| !matches!(it, TeamObject::Lock(_)));
+        let objects = objects.map(|row| encode(&Some((1_u8, row))));
+        let guardrails = self.guardrails.iter().map(|row| encode(&Some((2_u8, row))));
+        let roles = self.roles.iter().filter(|(user, _)| is_assigned(user));
+        let roles = roles.map(|row| encode(&Some((3_u8, row))));
+        teams.chain(objects).chain(guardrails).chain(roles).collect()
     }
 
     /// The rows that a baseline describes, in order. Roles are described with their assignments,
@@ -174,5 +156,24 @@ impl TeamTables {
             .chain(objects)
             .chain(guardrails.map(|(it, _)| TeamRow::Guardrails(it.clone())))
             .chain(marks)
+    }
+
+    /// A user's roles in a team or, for `None`, for the whole cluster. They may have expired.
+    pub fn roles_in<'s>(
+        &'s self,
+        staff: &RoleAssignment,
+        team: Option<&'s str>,
+    ) -> impl Iterator<Item = StaffRole> + use<'s> {
+        let further = self.roles.get(&staff.user).into_iter().flatten();
+        let further = further.filter(move |it| it.team.as_deref() == team).map(|it| it.role);
+        team.is_none().then_some(staff.role).into_iter().chain(further)
+    }
+
+    /// The users who have a role in this team.
+    pub fn team_members<'s>(&'s self, team: &'s str) -> impl Iterator<Item = &'s String> {
+        let all = self.roles.iter();
+        let members =
+            all.filter(move |(_, roles)| roles.iter().any(|it| it.team.as_deref() == Some(team)));
+        members.map(|(user, _)| user)
     }
 }

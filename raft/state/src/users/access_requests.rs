@@ -38,16 +38,10 @@ impl State {
     /// The user's SSO grant for a server, if it has requested access that the rules still offer.
     #[must_use]
     pub fn requested_grant(&self, user: &str, server: ServerId) -> Option<&Grant> {
-        self.access_ends.first()?;
-        let grant = self.grant(self.sso_user(user)?.grants.get(&server)?)?;
+        self.grants.first_access_end()?;
+        let grant = self.grants.get(self.sso_user(user)?.grants.get(&server)?)?;
         grant.access_end()?;
         self.offers(user, server, grant.policy.as_deref()?).then_some(grant)
-    }
-
-    /// Whether any requested access is over at this time. The next entry ends it.
-    #[must_use]
-    pub fn has_access_to_end(&self, now: Micros) -> bool {
-        self.access_ends.first().is_some_and(|(until, _)| *until <= now)
     }
 
     pub(crate) fn check_access_request(
@@ -57,8 +51,8 @@ impl State {
         within("reason", request.reason.len(), limits::REASON_BYTES)?;
         within("server", request.server_name.len(), limits::NAME_BYTES)?;
         let user = self.sso_user(&request.user).ok_or(TeamFault::NotOffered)?;
-        self.check_unbarred(user, &request.server)?;
-        self.check_not_suspended(&request.user)?;
+        self.check_not_blocked(user, &request.server)?;
+        self.scim.check_not_suspended(&request.user)?;
         let is_offered = (1..=limits::ACCESS_SECONDS).contains(&request.seconds)
             && self.offers(&request.user, request.server, &request.policy);
         if is_offered { Ok(()) } else { Err(TeamFault::NotOffered.into()) }
@@ -75,7 +69,7 @@ impl State {
         let AccessRequest { user, server, policy, seconds, reason, grant, .. } = request;
         let standing = self.standing_policy(&user, server).map(String::from);
         let id = self.sso_user_grant(entry, &user, server, grant, standing)?;
-        let mut grant = self.grant(&id).ok_or(CommandResult::NotFound)?.clone();
+        let mut grant = self.grants.get(&id).ok_or(CommandResult::NotFound)?.clone();
         let until = Micros(entry.t.0.saturating_add(u64::from(seconds).saturating_mul(1_000_000)));
         let access = RequestedAccess { reason, approver: approver.into(), until };
         (grant.policy, grant.options) = (Some(policy), Vec::from([GrantOption::Requested(access)]));
@@ -92,7 +86,7 @@ impl State {
         actor: &str,
         id: GrantId,
     ) -> CommandResult {
-        let Some(mut grant) = self.grant(&id).cloned() else {
+        let Some(mut grant) = self.grants.get(&id).cloned() else {
             return CommandResult::NotFound;
         };
         let user = grant.owner.clone().unwrap_or_default();
@@ -113,16 +107,17 @@ impl State {
     /// Whether the grant's user has its server only on request. Revoking it then ends the access,
     /// and does not keep the user from asking again.
     pub(crate) fn is_only_requested(&self, id: &GrantId) -> bool {
-        self.grant(id).filter(|grant| grant.access_end().is_some()).is_some_and(|grant| {
+        self.grants.get(id).filter(|grant| grant.access_end().is_some()).is_some_and(|grant| {
             self.standing_policy(grant.owner.as_deref().unwrap_or_default(), grant.server).is_none()
         })
     }
 
     /// Ends all access that is over, before the entry admits any call.
     pub(crate) fn forget_access(&mut self, entry: &mut Entry) {
-        while self.has_access_to_end(entry.t)
-            && let Some((_, id)) = self.access_ends.pop_first()
+        while let Some((until, id)) = self.grants.first_access_end()
+            && until <= entry.t
         {
+            // This takes the grant out of the index, so the loop ends.
             self.end_access(entry, GATEWAY_ACTOR, id);
         }
     }

@@ -14,8 +14,6 @@ use crate::command::{
 };
 use crate::dispatch::oauth::GATEWAY_ACTOR;
 use crate::effects::{CommandResult, Unauthorised};
-use crate::grants::senders::StoredSender;
-use crate::rows::Row;
 use crate::{State, limits};
 
 /// An assertion's time is in whole seconds.
@@ -26,22 +24,22 @@ impl State {
     /// client gets a new token without the user, so any change may end the old one.
     pub(super) fn is_assertion_current(&self, assertion: &SignInAssertion, rules: u64) -> bool {
         let is_current = |(name, revision): &(String, u64)| {
-            self.issuer(name).is_some_and(|it| it.revision == *revision)
+            self.issuers.get(name).is_some_and(|it| it.revision == *revision)
         };
-        self.are_rules(rules)
+        self.sso_rules.has_revision(rules)
             && is_current(&assertion.provider)
             && assertion.client.iter().all(is_current)
     }
 
     pub(super) fn is_assertion_intact(&self, under: SignedIn) -> bool {
-        let assertion = self.sign_in_assertion(&under.id);
+        let assertion = self.senders.sign_in_assertion(&under.id);
         assertion.is_none_or(|it| self.is_assertion_current(it, under.rules))
     }
 
     /// `Unauthorised::Expired`: the provider has reported other groups since the assertion.
     fn asserted_user(&self, entry: &Entry, put: &AssertedSignIn) -> Result<SsoUser, CommandResult> {
         let owner = &put.code.owner;
-        let known = self.user_of_account(&put.subject);
+        let known = self.directory.of_account(&put.subject);
         if known.is_some_and(|it| it.names.last().is_some_and(|it| !self.is_same_user(it, owner))) {
             return Err(CommandResult::Stale);
         }
@@ -78,7 +76,7 @@ impl State {
         let user = self.asserted_user(entry, &put)?;
         let owner = user.owner.clone();
         self.register_user(entry, &owner, user.subject.as_ref());
-        entry.touch(Row::OAuth(self.oauth.insert_sso_user(user)));
+        self.sso_users.insert(entry, user);
         if put.code.server == ServerId::ALL {
             applied(self.sso_servers(entry, &owner, rules, put.grant, put.parts)?)?;
         }
@@ -88,10 +86,7 @@ impl State {
             ("client", put.code.client_name.clone()),
         ]);
         self.begin_sign_in(entry, put.code, put.grant, put.terms)?;
-        let key = put.key.map(|key| StoredSender::Key(id, key));
-        for row in key.into_iter().chain([StoredSender::Assertion(id, put.assertion)]) {
-            entry.touch(self.senders.insert(row));
-        }
+        self.senders.insert_asserted(entry, id, put.key, put.assertion);
         let event = AdminEvent {
             actor: GATEWAY_ACTOR,
             action: AdminAction::SignIn,

@@ -46,16 +46,16 @@ impl State {
     /// Whether SCIM alone decides the user's groups, whatever their claim says.
     #[must_use]
     pub fn has_only_scim_groups(&self, owner: &str) -> bool {
-        self.provisioned_user(owner).is_some()
+        self.scim.provisioned_user(owner).is_some()
             && (self.version() < RELEASE_2_0 || self.unsent_groups().next().is_none())
     }
 
     /// `None` if neither SCIM nor a claim says anything about the user.
     pub(crate) fn stored_memberships(&self, owner: &str) -> Option<Memberships> {
-        let has_claim = self.oauth.access.as_ref().is_none_or(|rules| rules.has_groups_claim());
+        let has_claim = self.sso_rules.access.as_ref().is_none_or(|rules| rules.has_groups_claim());
         let user = self.sso_user(owner).filter(|user| has_claim && !user.removed);
         let claim = user.and_then(|user| self.claim_of(user));
-        let is_known = claim.is_some() || self.provisioned_user(owner).is_some();
+        let is_known = claim.is_some() || self.scim.provisioned_user(owner).is_some();
         is_known.then(|| self.memberships(owner, claim))
     }
 
@@ -73,14 +73,14 @@ impl State {
     /// A provisioned user's SCIM groups replace the claim, as far as SCIM has spoken.
     pub(super) fn memberships(&self, owner: &str, claim: Option<&[String]>) -> Memberships {
         let has_doubts = self.version() >= RELEASE_2_0;
-        let Some(user) = self.provisioned_user(owner) else {
+        let Some(user) = self.scim.provisioned_user(owner) else {
             return Memberships {
                 certain: claim.unwrap_or_default().to_vec(),
                 is_unknown: has_doubts && claim.is_none(),
                 ..Memberships::default()
             };
         };
-        let mut certain = self.mapped_groups_of(user);
+        let mut certain = self.scim.mapped_groups_of(user);
         let mut doubtful = BTreeSet::new();
         if has_doubts && claim.is_none() {
             doubtful.extend(self.unsent_groups().cloned());
@@ -96,7 +96,7 @@ impl State {
                     continue;
                 }
                 // A provider creates a group first, and adds its members later.
-                if self.scim_group_named(&group).is_some() {
+                if self.scim.group_named(&group).is_some() {
                     doubtful.insert(name.clone());
                 } else {
                     certain.insert(name.clone());
@@ -116,6 +116,6 @@ impl State {
 
     /// Whether SCIM has taken the user out of the group or, for `None`, has deleted the group.
     fn has_left(&self, group: &str, user: Option<ScimId>) -> bool {
-        self.removal_of(&RemovedAccess::Membership { group: group.into(), user }).is_some()
+        self.access.removal_of(&RemovedAccess::Membership { group: group.into(), user }).is_some()
     }
 }

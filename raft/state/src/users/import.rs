@@ -11,35 +11,36 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::entry::Entry;
 use crate::audit::evidence::day_of;
 use crate::command::{GrantHistory, GrantId, SsoUser, User};
-use crate::rows::Row;
+use crate::users::directory::UserTables;
 use crate::{State, limits};
 
-impl State {
+impl UserTables {
     /// Whether former names and ended grants have yet to be imported from the audit log.
     #[must_use]
-    pub const fn user_import_is_due(&self) -> bool {
-        self.directory.is_import_due
+    pub fn is_import_due(&self) -> bool {
+        *self.is_import_due
     }
+}
 
+impl State {
     /// Gives an ID to each user with an SSO account, a role, a credential or an active grant.
     pub(crate) fn migrate_user_ids(&mut self, entry: &mut Entry) {
-        let mut sso_users: Vec<_> = self.sso_users().cloned().collect();
+        let mut sso_users: Vec<_> = self.sso_users.iter().cloned().collect();
         // The name that an account has used last becomes the one that is shown.
         sso_users.sort_by_key(|sso_user| sso_user.confirmed);
         for sso_user in sso_users {
             self.register_sso_user(entry, &sso_user);
         }
-        let owners = self.credentials().filter_map(|one| one.owner.clone());
-        let names = self.staff().map(|staff| staff.user.clone()).chain(owners);
+        let owners = self.credentials.iter().filter_map(|one| one.owner.clone());
+        let names = self.roles.iter().map(|staff| staff.user.clone()).chain(owners);
         for name in names.collect::<Vec<String>>() {
             self.register_user(entry, &name, None);
         }
-        for id in Vec::from_iter(self.grants_after("").map(|grant| grant.id)) {
+        for id in Vec::from_iter(self.grants.after_label("").map(|grant| grant.id)) {
             self.register_grant(entry, id);
         }
-        if !self.grants.is_empty() || !self.day_keys.is_empty() {
-            self.directory.is_import_due = true;
-            entry.touch(Row::UserImport);
+        if !self.grants.rows.is_empty() || !self.day_keys.plain.is_empty() {
+            *self.directory.is_import_due.get_mut(entry) = true;
         }
     }
 
@@ -64,13 +65,13 @@ impl State {
         }
         for user in users {
             let merged = self.merged_user(user);
-            entry.touch(self.directory.insert(merged));
+            self.directory.insert(entry, merged);
         }
         for mut history in grants {
-            if self.grant_history(&history.grant).is_none() {
-                let is_deleted = self.grant(&history.grant).is_none();
+            if self.directory.grant_history(&history.grant).is_none() {
+                let is_deleted = self.grants.get(&history.grant).is_none();
                 history.deleted_on = is_deleted.then(|| day_of(entry.t));
-                entry.touch(self.directory.insert_grant(history));
+                self.directory.insert_grant(entry, history);
             }
         }
         Ok(DONE)
@@ -78,7 +79,7 @@ impl State {
 
     /// An import never takes a name from its present holder.
     fn merged_user(&self, mut new: User) -> User {
-        let Some(known) = self.user(&new.id) else {
+        let Some(known) = self.directory.get(&new.id) else {
             let is_taken = |name: &mut String| {
                 let holder = self.user_named(name);
                 // Two SSO accounts from an early release may differ only in letter case.
@@ -95,10 +96,11 @@ impl State {
     /// A grant that the audit log did not explain goes to the only user who has had its owner's
     /// name. Otherwise its user stays unknown, and every legal hold covers it.
     pub(crate) fn finish_user_import(&mut self, entry: &mut Entry) {
-        let unknown = self.grants().filter(|it| self.grant_history(&it.id).is_none());
+        let unknown =
+            self.grants.iter().filter(|it| self.directory.grant_history(&it.id).is_none());
         let found = unknown.filter_map(|grant| match &grant.owner {
             None => Some((grant.id, None)),
-            Some(owner) => match self.users_ever_named(owner).as_slice() {
+            Some(owner) => match self.directory.ever_named(owner).as_slice() {
                 [only] => Some((grant.id, Some(only.id))),
                 _ => None,
             },
@@ -106,8 +108,8 @@ impl State {
         for (id, user) in found.collect::<Vec<(GrantId, _)>>() {
             self.store_grant_history(entry, id, user);
         }
-        if core::mem::take(&mut self.directory.is_import_due) {
-            entry.touch(Row::UserImport);
+        if self.directory.is_import_due() {
+            *self.directory.is_import_due.get_mut(entry) = false;
             self.baseline_begin(entry);
         }
     }

@@ -18,8 +18,8 @@ use tollbook_audit::fold_letter;
 use crate::State;
 use crate::apply_helpers::{CommandStepResult, DONE};
 use crate::audit::entry::Entry;
-use crate::command::{Account, CounterKey, GrantId, UserCommand};
-use crate::rows::{Grant, QuotaReservation, Row};
+use crate::command::{Account, UserCommand};
+use crate::rows::{Grant, QuotaReservation};
 
 /// From this cluster version on, user names are compared without letter case.
 pub const USER_KEYS: u16 = 13;
@@ -112,7 +112,7 @@ impl State {
     pub fn has_user(&self, name: &str) -> bool {
         let is_it = |owner: Option<&str>| owner == Some(name);
         self.sso_user(name).is_some_and(|one| one.owner == name)
-            || self.tools.staff.contains_key(name)
+            || self.roles.rows.contains_key(name)
             || self.grants_of_owner(name).any(|one| is_it(one.owner.as_deref()))
             || self.credentials_of(name).any(|one| is_it(one.owner.as_deref()))
     }
@@ -132,8 +132,8 @@ impl State {
     /// All collisions that are left from earlier versions.
     #[must_use]
     pub fn name_collisions(&self) -> Vec<NameCollision<'_>> {
-        let accounts = self.sso_users().map(|sso_user| (&*sso_user.owner, None));
-        let credentials = self.credentials().filter(|one| !one.is_oauth());
+        let accounts = self.sso_users.iter().map(|sso_user| (&*sso_user.owner, None));
+        let credentials = self.credentials.iter().filter(|one| !one.is_oauth());
         let credentials =
             credentials.filter_map(|one| Some((one.owner.as_deref()?, Some(&*one.name))));
         let mut spellings = BTreeMap::<_, Vec<&str>>::new();
@@ -148,9 +148,10 @@ impl State {
     /// Moves each user's counters to the user's key, and adds up those that were stored under
     /// several spellings. Runs once, when the cluster reaches [`USER_KEYS`].
     pub(crate) fn migrate_user_accounts(&mut self, entry: &mut Entry) {
-        let accounts = self.counters.keys().map(|key| &key.account).chain(self.tools.sums.keys());
-        let open = self.open.values().flat_map(|open| &open.held);
-        let held = open.chain(self.rounds.values().flat_map(|round| &round.held));
+        let accounts =
+            self.counters.rows.keys().map(|key| &key.account).chain(self.labels.sums.keys());
+        let open = self.calls.open.values().flat_map(|open| &open.held);
+        let held = open.chain(self.rounds.rows.values().flat_map(|round| &round.held));
         let accounts = accounts.chain(held.map(|hold| &hold.key.account));
         let moves = accounts.filter_map(|old| Some((old.clone(), keyed(old)?)));
         self.move_accounts(entry, &moves.collect());
@@ -159,53 +160,16 @@ impl State {
     /// Adds quotas, reservations and label counters to those of other accounts.
     pub(crate) fn move_accounts(&mut self, entry: &mut Entry, moves: &AccountMoves) {
         for (from, to) in moves {
-            for old in self.counters_of(from) {
-                let new = CounterKey { account: to.clone(), ..old.clone() };
-                let used = self.counters.remove(&old).unwrap_or_default();
-                let total = self.counters.get_or_default(new.clone());
-                *total = total.saturating_add(used);
-                entry.touch(Row::Counter(old));
-                entry.touch(Row::Counter(new));
+            for old in self.counters.keys_of(from) {
+                self.counters.move_to(entry, &old, to);
             }
-            if self.tools.sums.contains_key(from) {
-                self.tools.move_sums(entry, from.clone(), to.clone());
-            }
+            self.labels.move_sums(entry, from.clone(), to.clone());
         }
-        let is_moved = |hold: &QuotaReservation| moves.contains_key(&hold.key.account);
-        self.open.change_where(
-            |open| open.held.iter().any(is_moved),
-            |open| {
-                move_holds(&mut open.held, moves);
-                entry.touch(Row::Open(open.call));
-            },
-        );
-        self.rounds.change_where(
-            |round| round.held.iter().any(is_moved),
-            |round| {
-                move_holds(&mut round.held, moves);
-                entry.touch(Row::Round(round.grant, round.asks));
-            },
-        );
-    }
-
-    /// Counters are ordered by their window and then by account, and there are few windows.
-    fn counters_of(&self, account: &Account) -> Vec<CounterKey> {
-        let last_account = Account::Ownerless(GrantId([u8::MAX; 12]));
-        let window_of = |key: &CounterKey| (key.end, key.start, key.window);
-        let mut found = Vec::new();
-        let mut next = self.counters.first_key_value().map(|(key, _)| key);
-        while let Some(first) = next {
-            let from = |account: &Account| {
-                let key =
-                    CounterKey { account: account.clone(), counter: SmolStr::default(), ..*first };
-                self.counters.range(key..).map(|(key, _)| key)
-            };
-            let is_own =
-                |key: &&CounterKey| window_of(key) == window_of(first) && key.account == *account;
-            found.extend(from(account).take_while(is_own).cloned());
-            next = from(&last_account).find(|key| window_of(key) != window_of(first));
-        }
-        found
+        let has_moved = |held: &[QuotaReservation]| {
+            held.iter().any(|hold| moves.contains_key(&hold.key.account))
+        };
+        self.calls.change_reservations(entry, has_moved, |held| move_holds(held, moves));
+        self.rounds.change_reservations(entry, has_moved, |held| move_holds(held, moves));
     }
 }
 

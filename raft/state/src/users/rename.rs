@@ -45,7 +45,7 @@ impl State {
         within("grants", grants.len(), limits::OWNER_GRANTS)?;
         let former = self.user_named(from).map(|user| user.former_names.len());
         within("former names", former.unwrap_or(0), limits::FORMER_NAMES)?;
-        self.check_scim_rename(from, to)?;
+        self.scim.check_rename(from, to)?;
         self.follow_scim_rename(entry, actor, from, to);
         if let Some(id) = self.release_name(entry, from) {
             // If the new name's holder has only revoked grants left, that user gives the name up.

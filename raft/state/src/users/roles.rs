@@ -2,6 +2,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use tollbook_audit::actions::AdminAction;
 
@@ -10,69 +11,92 @@ use crate::apply_helpers::{CommandStepResult, DONE, within};
 use crate::audit::admin_records::AdminEvent;
 use crate::audit::entry::Entry;
 use crate::command::{CHANGE_SETS, GrantId, Permission, RoleAssignment, ScopedRole, TokenHash};
-use crate::command::{FurtherRole, RemovedAccess, ServerId, StaffRole};
-use crate::dispatch::tools::ToolTables;
+use crate::command::{FurtherRole, RemovedAccess, ServerId};
 use crate::effects::{Bound, CommandResult};
-use crate::rows::Row;
-use crate::rows::TeamRow;
-use crate::rows::tools::{RoleTerms, ToolRow};
-use crate::teams::table::StoredTeamRow;
+use crate::index::NameIndex;
+use crate::rows::encoding::raw_key;
+use crate::rows::tools::RoleTerms;
+use crate::rows::{Rows, row, table};
+use crate::table::KeyTable;
 use crate::{GATEWAY_ACTOR, State, limits};
 
-impl ToolTables {
-    pub(crate) fn insert_staff(&mut self, staff: RoleAssignment) -> ToolRow {
-        let row = ToolRow::Staff(staff.user.clone());
-        self.remove_staff(&staff.user);
-        self.index_staff(&staff, true);
-        self.staff.insert(staff.user.clone(), staff);
-        row
+/// The role assignments.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RoleTables {
+    pub(crate) rows: Rows<row::Role>,
+    by_name: NameIndex<String>,
+    by_token: KeyTable<(TokenHash, String)>,
+    terms: Rows<row::RoleTerms>,
+}
+
+table! {
+    Role: String => RoleAssignment, in roles.rows;
+    key: b"M" + raw_key;
+    codec: value(|role| role.user.clone());
+    kind: Role;
+    archive: WriteOnce;
+    insert: |state, entry, _, role| state.roles.insert(entry, role);
+}
+
+table! {
+    RoleTerms: String => RoleTerms, in roles.terms;
+    key: b"O" + raw_key;
+    codec: value(|terms| terms.user.clone());
+    kind: Role;
+    archive: WriteOnce;
+}
+
+impl RoleTables {
+    fn insert(&mut self, entry: &mut Entry, role: RoleAssignment) {
+        self.remove(entry, &role.user);
+        self.index(&role, true);
+        self.rows.insert(entry, role.user.clone(), role);
     }
 
-    fn remove_staff(&mut self, user: &str) {
-        if let Some(old) = self.staff.remove(user) {
-            self.index_staff(&old, false);
+    fn remove(&mut self, entry: &mut Entry, user: &str) {
+        if let Some(old) = self.rows.remove(entry, user) {
+            self.index(&old, false);
         }
     }
 
-    fn index_staff(&mut self, staff: &RoleAssignment, is_present: bool) {
-        self.staff_by_name.set(&staff.user, staff.user.clone(), is_present);
-        self.staff_by_token.set((staff.token, staff.user.clone()), is_present);
+    fn index(&mut self, role: &RoleAssignment, is_present: bool) {
+        self.by_name.set(&role.user, role.user.clone(), is_present);
+        self.by_token.set((role.token, role.user.clone()), is_present);
     }
 
-    pub(crate) fn insert_role_terms(&mut self, terms: RoleTerms) -> ToolRow {
-        let row = ToolRow::RoleTerms(terms.user.clone());
-        self.role_terms.insert(terms.user.clone(), terms);
-        row
+    /// The role assignments of the users with a later name.
+    pub fn after(&self, user: String) -> impl Iterator<Item = &RoleAssignment> {
+        self.rows.range((Excluded(user), Unbounded)).map(|(_, role)| role)
+    }
+
+    /// All role assignments, including expired ones, ordered by user name.
+    pub fn iter(&self) -> impl Iterator<Item = &RoleAssignment> {
+        self.rows.values()
+    }
+
+    /// The role assignments with this token. Only an early release could store more than one.
+    pub fn with_token(&self, token: TokenHash) -> impl Iterator<Item = &RoleAssignment> {
+        let later = self.by_token.range((token, String::new())..);
+        let found = later.take_while(move |(other, _)| *other == token);
+        found.filter_map(|(_, user)| self.rows.get(user))
     }
 }
 
 impl State {
-    /// All role assignments, including expired ones, ordered by user name.
-    pub fn staff(&self) -> impl Iterator<Item = &RoleAssignment> {
-        self.tools.staff.values()
-    }
-
     /// The role assignment of the user with this name, in any letter case.
     #[must_use]
     pub fn role_assignment_of(&self, user: &str) -> Option<&RoleAssignment> {
         if self.version() < USER_KEYS {
-            return self.staff().find(|known| may_be_same_user(&known.user, user));
+            return self.roles.iter().find(|known| may_be_same_user(&known.user, user));
         }
-        let mut names = self.tools.staff_by_name.candidates(user);
-        self.tools.staff.get(names.find(|name| self.is_same_user(name, user))?)
-    }
-
-    /// The role assignments with this token. Only an early release could store more than one.
-    pub fn roles_with_token(&self, token: TokenHash) -> impl Iterator<Item = &RoleAssignment> {
-        let later = self.tools.staff_by_token.range((token, String::new())..);
-        let found = later.take_while(move |(other, _)| *other == token);
-        found.filter_map(|(_, user)| self.tools.staff.get(user))
+        let mut names = self.roles.by_name.candidates(user);
+        self.roles.rows.get(names.find(|name| self.is_same_user(name, user))?)
     }
 
     fn role_terms(&self, user: &str) -> Option<&RoleTerms> {
-        let exact = self.tools.staff.get(user);
+        let exact = self.roles.rows.get(user);
         let staff = exact.or_else(|| self.role_assignment_of(user))?;
-        self.tools.role_terms.get(&staff.user)
+        self.roles.terms.get(&staff.user)
     }
 
     /// The names of the only servers whose calls a user decides on; empty if there is no limit.
@@ -95,34 +119,15 @@ impl State {
             .teams
             .roles
             .first_key_value()
-            .and_then(|_| self.tools.staff.get(user).or_else(|| self.role_assignment_of(user)));
+            .and_then(|_| self.roles.rows.get(user).or_else(|| self.role_assignment_of(user)));
         staff.and_then(|staff| self.teams.roles.get(&staff.user)).map_or(&[], Vec::as_slice)
-    }
-
-    /// A user's roles in a team or, for `None`, for the whole cluster. They may have expired.
-    pub fn roles_in<'s>(
-        &'s self,
-        staff: &RoleAssignment,
-        team: Option<&'s str>,
-    ) -> impl Iterator<Item = StaffRole> + use<'s> {
-        let further = self.teams.roles.get(&staff.user).into_iter().flatten();
-        let further = further.filter(move |it| it.team.as_deref() == team).map(|it| it.role);
-        team.is_none().then_some(staff.role).into_iter().chain(further)
     }
 
     /// Whether a user has a permission in a team or, for `None`, for the whole cluster.
     #[must_use]
     pub fn has_permission(&self, user: &str, team: Option<&str>, permission: Permission) -> bool {
         let staff = self.role_assignment_of(user).filter(|staff| self.now() < staff.expires);
-        staff.is_some_and(|staff| self.roles_in(staff, team).any(|role| role.may(permission)))
-    }
-
-    /// The users who have a role in this team.
-    pub fn team_members<'s>(&'s self, team: &'s str) -> impl Iterator<Item = &'s String> {
-        let all = self.teams.roles.iter();
-        let members =
-            all.filter(move |(_, roles)| roles.iter().any(|it| it.team.as_deref() == Some(team)));
-        members.map(|(user, _)| user)
+        staff.is_some_and(|staff| self.teams.roles_in(staff, team).any(|role| role.may(permission)))
     }
 
     /// Whether a user may approve anything, for the whole cluster or in a team.
@@ -137,8 +142,8 @@ impl State {
     #[must_use]
     pub fn may_decide_at(&self, user: &str, server: ServerId) -> bool {
         let servers = self.role_servers(user);
-        let team = self.team_of_server(server);
-        let is_named = || self.server(&server).is_some_and(|it| servers.contains(&it.name));
+        let team = self.teams.team_of_server(server);
+        let is_named = || self.servers.get(&server).is_some_and(|it| servers.contains(&it.name));
         (self.has_permission(user, None, Permission::Approve) && (servers.is_empty() || is_named()))
             || (team.is_some() && self.has_permission(user, team, Permission::Approve))
     }
@@ -146,7 +151,7 @@ impl State {
     /// Like [`Self::may_decide_at`], for a grant's server.
     #[must_use]
     pub fn may_decide_for(&self, user: &str, grant: &GrantId) -> bool {
-        self.may_decide_at(user, self.grant(grant).map_or(ServerId::ALL, |grant| grant.server))
+        self.may_decide_at(user, self.grants.get(grant).map_or(ServerId::ALL, |grant| grant.server))
     }
 
     /// Assigns a role or replaces its token. A role's limits stay as they are.
@@ -177,7 +182,8 @@ impl State {
         replaces: Option<TokenHash>,
     ) -> CommandStepResult {
         self.check_replaces(&role.staff, replaces)?;
-        if further.iter().filter_map(|it| it.team.as_deref()).any(|team| !self.has_team(team)) {
+        if further.iter().filter_map(|it| it.team.as_deref()).any(|team| !self.teams.contains(team))
+        {
             return Err(CommandResult::NotFound);
         }
         let central = further.iter().filter(|it| it.team.is_none()).map(|it| it.role);
@@ -197,7 +203,7 @@ impl State {
         let current = self.role_assignment_of(&new.user).map(|known| known.token);
         let is_taken = self.version() >= CHANGE_SETS
             && current != Some(new.token)
-            && self.roles_with_token(new.token).next().is_some();
+            && self.roles.with_token(new.token).next().is_some();
         if current != replaces || is_taken {
             return Err(CommandResult::Stale);
         }
@@ -222,7 +228,7 @@ impl State {
         };
         let sso_user = self.sso_user(user).filter(|sso_user| !sso_user.removed);
         role.staff.user = sso_user.ok_or(CommandResult::NotFound)?.owner.clone();
-        if !self.are_rules(rules) {
+        if !self.sso_rules.has_revision(rules) {
             return Err(CommandResult::Stale);
         }
         role.staff.token = current.unwrap_or(role.staff.token);
@@ -251,20 +257,21 @@ impl State {
             }
         }
         if !is_from_sso {
-            self.forget_removal(entry, RemovedAccess::Role(UserKey::of(&staff.user).into()));
+            self.access
+                .forget_removal(entry, &RemovedAccess::Role(UserKey::of(&staff.user).into()));
         }
         let user = staff.user.clone();
         let role = staff.role;
         self.register_user(entry, &user, None);
         let old = self.role_fields(&user);
-        entry.touch(Row::Tools(self.tools.insert_staff(staff)));
+        self.roles.insert(entry, staff);
         self.remove_role_terms(entry, &user);
         if !further.is_empty() {
-            entry.touch(self.teams.insert(StoredTeamRow::Roles(user.clone(), further)));
+            self.teams.roles.insert(entry, user.clone(), further);
         }
         if is_from_sso || !servers.is_empty() {
             let terms = RoleTerms { user: user.clone(), servers, is_from_sso };
-            entry.touch(Row::Tools(self.tools.insert_role_terms(terms)));
+            self.roles.terms.insert(entry, user.clone(), terms);
         }
         let fields = (old, self.role_fields(&user));
         let event =
@@ -277,7 +284,7 @@ impl State {
         if !self.is_full(Bound::Staff) {
             return Ok(());
         }
-        let all = self.staff();
+        let all = self.roles.iter();
         let expired = all.filter(|one| one.expires <= entry.t && self.is_sso_role(&one.user));
         let oldest = expired.min_by_key(|one| one.expires);
         let oldest = oldest.ok_or_else(|| self.full(Bound::Staff))?;
@@ -286,10 +293,8 @@ impl State {
     }
 
     fn remove_role_terms(&mut self, entry: &mut Entry, user: &str) {
-        self.teams.remove(entry, TeamRow::Roles(user.into()));
-        if self.tools.role_terms.remove(user).is_some() {
-            entry.touch(Row::Tools(ToolRow::RoleTerms(user.into())));
-        }
+        self.teams.roles.remove(entry, user);
+        self.roles.terms.remove(entry, user);
     }
 
     pub(crate) fn rename_role(&mut self, entry: &mut Entry, actor: &str, from: &str, to: &str) {
@@ -315,8 +320,7 @@ impl State {
         let Some(RoleAssignment { user, role, .. }) = self.role_assignment_of(user).cloned() else {
             return CommandResult::NotFound;
         };
-        self.tools.remove_staff(&user);
-        entry.touch(Row::Tools(ToolRow::Staff(user.clone())));
+        self.roles.remove(entry, &user);
         self.remove_role_terms(entry, &user);
         let event =
             AdminEvent { actor, action: AdminAction::RoleRemove, target: &user, name: role.name() };

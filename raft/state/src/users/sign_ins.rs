@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 use tollbook_audit::actions::AdminAction;
 
@@ -14,10 +15,14 @@ use crate::command::{
     AuthorizationCode, GrantId, GrantPut, Micros, ServerId, SignInEnd, SignInId, SignInTerms,
     SignedIn, SsoUser, TokenHash,
 };
-use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables};
+use crate::dispatch::oauth::GATEWAY_ACTOR;
 use crate::effects::{Bound, CommandResult};
-use crate::rows::oauth::{OAuthRow, SignIn};
-use crate::rows::{Grant, Row, SenderRow};
+use crate::rows::encoding::raw_key;
+use crate::rows::oauth::SignIn;
+use crate::rows::{Grant, Rows, row, table};
+use crate::table::KeyTable;
+use crate::topics::Topic;
+use crate::users::token_access::SsoRuleTables;
 use crate::{State, limits};
 
 /// The placeholder token hash of an SSO grant. No token hashes to it.
@@ -52,25 +57,51 @@ impl Grant {
     }
 }
 
-impl OAuthTables {
-    pub(crate) fn insert_code(&mut self, code: AuthorizationCode) -> OAuthRow {
-        let id = code.id;
-        self.by_end.insert((code.until, id));
-        self.codes.insert(id, code);
-        OAuthRow::Code(id)
+/// The authorization codes and the sign-ins.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SignInTables {
+    pub(super) codes: Rows<row::Code>,
+    rows: Rows<row::SignIn>,
+    by_grant: KeyTable<(GrantId, SignInId)>,
+    /// Authorization codes and sign-ins, ordered by expiry.
+    by_end: KeyTable<(Micros, SignInId)>,
+}
+
+table! {
+    Code: SignInId => AuthorizationCode, in sign_ins.codes;
+    key: b"C" + raw_key;
+    codec: value(|code| code.id);
+    kind: Session;
+    archive: Elsewhere;
+    insert: |state, entry, _, code| state.sign_ins.insert_code(entry, code);
+}
+
+table! {
+    SignIn: SignInId => SignIn, in sign_ins.rows;
+    key: b"S" + raw_key;
+    codec: value(|sign_in| sign_in.id);
+    kind: Session;
+    archive: Elsewhere;
+    insert: |state, entry, _, sign_in| state.sign_ins.insert(entry, sign_in);
+    topics: |_, id, changed| changed.insert(Topic::SignIn(*id));
+}
+
+impl SignInTables {
+    pub(super) fn insert_code(&mut self, entry: &mut Entry, code: AuthorizationCode) {
+        self.by_end.insert((code.until, code.id));
+        self.codes.insert(entry, code.id, code);
     }
 
-    pub(crate) fn insert_sign_in(&mut self, sign_in: SignIn) -> OAuthRow {
+    fn insert(&mut self, entry: &mut Entry, sign_in: SignIn) {
         let id = sign_in.id;
-        self.remove_sign_in(id);
+        self.remove(entry, id);
         self.by_end.insert((sign_in.ends, id));
         self.by_grant.insert((sign_in.grant, id));
-        self.sign_ins.insert(id, sign_in);
-        OAuthRow::SignIn(id)
+        self.rows.insert(entry, id, sign_in);
     }
 
-    fn remove_sign_in(&mut self, id: SignInId) -> Option<SignIn> {
-        let old = self.sign_ins.remove(&id)?;
+    fn remove(&mut self, entry: &mut Entry, id: SignInId) -> Option<SignIn> {
+        let old = self.rows.remove(entry, &id)?;
         self.by_end.remove(&(old.ends, id));
         self.by_grant.remove(&(old.grant, id));
         Some(old)
@@ -80,25 +111,53 @@ impl OAuthTables {
         let all = (grant, SignInId([0; 12]))..=(grant, SignInId([u8::MAX; 12]));
         self.by_grant.range(all).map(|(_, id)| *id).collect()
     }
-}
 
-impl State {
+    /// The number of sign-ins and authorization codes together.
+    pub(crate) fn count_with_codes(&self) -> usize {
+        self.by_end.len()
+    }
+
+    /// The sign-ins with a higher ID.
+    pub fn after(&self, id: SignInId) -> impl Iterator<Item = &SignIn> {
+        self.rows.range((Excluded(id), Unbounded)).map(|(_, sign_in)| sign_in)
+    }
+
+    /// One grant's sign-ins with a higher ID.
+    pub fn of_grant_after(&self, grant: GrantId, id: SignInId) -> impl Iterator<Item = &SignIn> {
+        let later = self.by_grant.range((Excluded((grant, id)), Unbounded));
+        later.take_while(move |(of, _)| *of == grant).filter_map(|(_, id)| self.get(id))
+    }
+
     /// An authorization code that has not been redeemed. It may have expired.
     #[must_use]
     pub fn code(&self, id: &SignInId) -> Option<&AuthorizationCode> {
-        self.oauth.codes.get(id)
+        self.codes.get(id)
     }
 
     /// A sign-in that has not been ended. It may have expired.
     #[must_use]
-    pub fn sign_in(&self, id: &SignInId) -> Option<&SignIn> {
-        self.oauth.sign_ins.get(id)
+    pub fn get(&self, id: &SignInId) -> Option<&SignIn> {
+        self.rows.get(id)
     }
 
-    pub fn sign_ins(&self) -> impl Iterator<Item = &SignIn> {
-        self.oauth.sign_ins.values()
+    pub fn iter(&self) -> impl Iterator<Item = &SignIn> {
+        self.rows.values()
     }
 
+    pub(crate) fn remove_code(&mut self, entry: &mut Entry, id: SignInId) {
+        if let Some(code) = self.codes.remove(entry, &id) {
+            self.by_end.remove(&(code.until, id));
+        }
+    }
+}
+
+impl SsoRuleTables {
+    pub(crate) fn has_revision(&self, revision: u64) -> bool {
+        self.get().is_some_and(|rules| rules.revision == revision)
+    }
+}
+
+impl State {
     /// Whether the sign-in covers this grant, has not expired, and has the access that the active
     /// SSO rules give.
     #[must_use]
@@ -107,11 +166,13 @@ impl State {
             own == *grant || self.parent_of(grant).is_some_and(|parent| parent.id == own)
         };
         let lasts = |sign_in: &SignIn| covers(sign_in.grant) && now < sign_in.ends;
-        let sign_in = self.sign_in(&under.id);
+        let sign_in = self.sign_ins.get(&under.id);
         let sign_in = sign_in.filter(|sign_in| lasts(sign_in) && self.is_assertion_intact(under));
         let outdated = sign_in.and_then(|it| self.outdated_servers(&it.grant, under.rules));
         outdated.is_some_and(|servers| {
-            servers.iter().all(|server| self.grant(grant).is_some_and(|it| it.server != *server))
+            servers
+                .iter()
+                .all(|server| self.grants.get(grant).is_some_and(|it| it.server != *server))
         })
     }
 
@@ -119,12 +180,8 @@ impl State {
     /// has changed the user's access.
     #[must_use]
     pub fn servers_closed_to(&self, under: SignedIn) -> Vec<ServerId> {
-        let sign_in = self.sign_in(&under.id);
+        let sign_in = self.sign_ins.get(&under.id);
         sign_in.and_then(|it| self.outdated_servers(&it.grant, under.rules)).unwrap_or_default()
-    }
-
-    pub(crate) fn are_rules(&self, revision: u64) -> bool {
-        self.sign_in_rules().is_some_and(|rules| rules.revision == revision)
     }
 
     pub(crate) fn check_code(
@@ -133,9 +190,9 @@ impl State {
         code: &AuthorizationCode,
     ) -> Result<(), CommandResult> {
         within("client", code.client_name.len(), limits::ADDRESS_BYTES)?;
-        self.check_unbarred(sso_user, &code.server)?;
-        self.check_not_suspended(&sso_user.owner)?;
-        if self.code(&code.id).is_some() || self.sign_in(&code.id).is_some() {
+        self.check_not_blocked(sso_user, &code.server)?;
+        self.scim.check_not_suspended(&sso_user.owner)?;
+        if self.sign_ins.code(&code.id).is_some() || self.sign_ins.get(&code.id).is_some() {
             return Err(CommandResult::Conflict { revision: 0 });
         }
         self.check_room(Bound::SignIns, 1)
@@ -148,15 +205,8 @@ impl State {
     ) -> CommandStepResult {
         let sso_user = self.sso_user(&code.owner).ok_or(CommandResult::NotFound)?;
         self.check_code(sso_user, &code)?;
-        entry.touch(Row::OAuth(self.oauth.insert_code(code)));
+        self.sign_ins.insert_code(entry, code);
         Ok(DONE)
-    }
-
-    pub(crate) fn remove_code(&mut self, entry: &mut Entry, id: SignInId) {
-        if let Some(code) = self.oauth.codes.remove(&id) {
-            self.oauth.by_end.remove(&(code.until, id));
-            entry.touch(Row::OAuth(OAuthRow::Code(id)));
-        }
     }
 
     pub(crate) fn redeem(
@@ -167,13 +217,14 @@ impl State {
         new_grant: GrantId,
         terms: SignInTerms,
     ) -> CommandStepResult {
-        if self.sign_in(&id).is_some_and(|begun| begun.proof == proof) {
+        if self.sign_ins.get(&id).is_some_and(|begun| begun.proof == proof) {
             self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Reused);
             return Ok(CommandResult::NotFound);
         }
-        let code = self.code(&id).filter(|code| code.proof == proof && entry.t < code.until);
+        let code =
+            self.sign_ins.code(&id).filter(|code| code.proof == proof && entry.t < code.until);
         let code = code.ok_or(CommandResult::NotFound)?.clone();
-        if !self.are_rules(terms.tokens.rules) {
+        if !self.sso_rules.has_revision(terms.tokens.rules) {
             return Err(CommandResult::Stale);
         }
         let owner = code.owner.clone();
@@ -199,9 +250,9 @@ impl State {
         let proof = code.proof;
         let grant =
             self.sso_user_grant(entry, &code.owner, code.server, new_grant, Some(terms.policy))?;
-        self.remove_code(entry, id);
-        let others = self.oauth.of_grant(grant);
-        let idlest = others.iter().min_by_key(|id| self.sign_in(id).map(SignIn::used));
+        self.sign_ins.remove_code(entry, id);
+        let others = self.sign_ins.of_grant(grant);
+        let idlest = others.iter().min_by_key(|id| self.sign_ins.get(id).map(SignIn::used));
         if let Some(idlest) = idlest
             && others.len() >= limits::SIGN_INS_PER_GRANT
         {
@@ -217,7 +268,7 @@ impl State {
             created: entry.t,
             ends: terms.ends,
         };
-        entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
+        self.sign_ins.insert(entry, sign_in);
         Ok(())
     }
 
@@ -233,21 +284,21 @@ impl State {
         policy: Option<String>,
     ) -> Result<GrantId, CommandResult> {
         let mut sso_user = self.sso_user(owner).ok_or(CommandResult::NotFound)?.clone();
-        self.check_unbarred(&sso_user, &server)?;
-        self.check_not_suspended(owner)?;
+        self.check_not_blocked(&sso_user, &server)?;
+        self.scim.check_not_suspended(owner)?;
         let requested = self.requested_grant(owner, server).map(|grant| grant.policy.clone());
-        let old = sso_user.grants.get(&server).and_then(|id| self.grant(id)?.access_end());
+        let old = sso_user.grants.get(&server).and_then(|id| self.grants.get(id)?.access_end());
         if let Some((_, id)) = old
             && requested.is_none()
         {
             self.end_access(entry, GATEWAY_ACTOR, id);
         }
-        let (name, policy) = match self.server(&server) {
+        let (name, policy) = match self.servers.get(&server) {
             Some(server) => (&*server.name, requested.unwrap_or(policy)),
             None if server == ServerId::ALL => ("all", None),
             None => return Err(CommandResult::NotFound),
         };
-        let old = sso_user.grants.get(&server).and_then(|id| self.grant(id));
+        let old = sso_user.grants.get(&server).and_then(|id| self.grants.get(id));
         let grant = old.map_or(new, |old| old.id);
         let put = GrantPut {
             actor: GATEWAY_ACTOR.into(),
@@ -263,7 +314,7 @@ impl State {
         };
         applied(self.grant_put(entry, put, Vec::new()))?;
         if sso_user.grants.insert(server, grant).is_none() {
-            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+            self.sso_users.insert(entry, sso_user);
         }
         Ok(grant)
     }
@@ -271,7 +322,7 @@ impl State {
     /// Makes a grant without a token its user's SSO grant for its server. This changes only the
     /// memory, so it is for the replay of an archive, and never for a node.
     pub fn link_sso_grant(&mut self, id: GrantId) {
-        let grant = self.grant(&id).filter(|grant| grant.is_of_sign_ins());
+        let grant = self.grants.get(&id).filter(|grant| grant.is_of_sign_ins());
         let Some((owner, server)) = grant.and_then(|it| Some((it.owner.clone()?, it.server)))
         else {
             return;
@@ -279,7 +330,8 @@ impl State {
         let known = self.sso_user(&owner).cloned();
         let mut sso_user = known.unwrap_or_else(|| SsoUser { owner, ..SsoUser::default() });
         sso_user.grants.insert(server, id);
-        self.oauth.insert_sso_user(sso_user);
+        let entry = &mut Entry::uncommitted(self.now());
+        self.sso_users.insert(entry, sso_user);
     }
 
     /// Returns `Stale` if another refresh, or a change of the SSO rules, came first.
@@ -290,13 +342,13 @@ impl State {
         presented: TokenHash,
         terms: SignInTerms,
     ) -> CommandStepResult {
-        let sign_in = self.sign_in(&id).filter(|sign_in| entry.t < sign_in.ends);
+        let sign_in = self.sign_ins.get(&id).filter(|sign_in| entry.t < sign_in.ends);
         let mut sign_in = sign_in.ok_or(CommandResult::NotFound)?.clone();
         let newest = sign_in.tokens.last().map(|pair| pair.refresh);
-        if newest != Some(presented) || !self.are_rules(terms.tokens.rules) {
+        if newest != Some(presented) || !self.sso_rules.has_revision(terms.tokens.rules) {
             return Err(CommandResult::Stale);
         }
-        let grant = self.grant(&sign_in.grant).ok_or(CommandResult::NotFound)?;
+        let grant = self.grants.get(&sign_in.grant).ok_or(CommandResult::NotFound)?;
         let owner = grant.owner.clone().unwrap_or_default();
         let server = grant.server;
         self.sso_user_grant(entry, &owner, server, sign_in.grant, Some(terms.policy))?;
@@ -305,7 +357,7 @@ impl State {
         }
         sign_in.tokens.push(terms.tokens);
         sign_in.ends = terms.ends;
-        entry.touch(Row::OAuth(self.oauth.insert_sign_in(sign_in)));
+        self.sign_ins.insert(entry, sign_in);
         Ok(DONE)
     }
 
@@ -316,12 +368,10 @@ impl State {
         id: SignInId,
         why: SignInEnd,
     ) -> CommandResult {
-        let Some(ended) = self.oauth.remove_sign_in(id) else {
+        let Some(ended) = self.sign_ins.remove(entry, id) else {
             return CommandResult::NotFound;
         };
-        entry.touch(Row::OAuth(OAuthRow::SignIn(id)));
-        self.senders.remove(entry, SenderRow::Key(id));
-        self.senders.remove(entry, SenderRow::Assertion(id));
+        self.senders.remove_sign_in(entry, id);
         let action = match why {
             SignInEnd::Asked => AdminAction::SignInEnd,
             SignInEnd::Closed => AdminAction::SignInClosed,
@@ -329,7 +379,7 @@ impl State {
             SignInEnd::Expired => AdminAction::SignInExpired,
             SignInEnd::Reused => AdminAction::SignInReused,
         };
-        let owner = self.grant(&ended.grant).and_then(|grant| grant.owner.clone());
+        let owner = self.grants.get(&ended.grant).and_then(|grant| grant.owner.clone());
         let event = AdminEvent {
             actor,
             action,
@@ -346,7 +396,7 @@ impl State {
         grant: GrantId,
         why: SignInEnd,
     ) {
-        for id in self.oauth.of_grant(grant) {
+        for id in self.sign_ins.of_grant(grant) {
             self.end_sign_in(entry, actor, id, why);
         }
     }
@@ -354,11 +404,11 @@ impl State {
     /// Removes a batch of expired authorization codes and sign-ins.
     pub(crate) fn forget_sign_ins(&mut self, entry: &mut Entry) {
         for _ in 0..limits::FORGET_SIGN_INS {
-            let first = self.oauth.by_end.first().copied();
+            let first = self.sign_ins.by_end.first().copied();
             let Some((_, id)) = first.filter(|(end, _)| *end <= entry.t) else {
                 return;
             };
-            self.remove_code(entry, id);
+            self.sign_ins.remove_code(entry, id);
             self.end_sign_in(entry, GATEWAY_ACTOR, id, SignInEnd::Expired);
         }
     }

@@ -12,42 +12,85 @@ use crate::apply_helpers::{CommandStepResult, DONE, applied, within};
 use crate::audit::admin_records::{AdminChange, AdminEvent};
 use crate::audit::describe;
 use crate::audit::entry::Entry;
-use crate::command::{
-    GrantId, OAUTH, RELEASE_1_2, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS,
-};
-use crate::dispatch::oauth::{GATEWAY_ACTOR, OAuthTables, sso_user_key};
+use crate::command::{OAUTH, RELEASE_1_2, ServerId, SsoUser, SsoUserPut, Subject, USER_IDS};
+use crate::dispatch::oauth::GATEWAY_ACTOR;
 use crate::effects::{Bound, CommandResult, Unauthorised};
-use crate::rows::Row;
-use crate::rows::oauth::{OAuthRow, SignInRules};
+use crate::index::NameIndex;
+use crate::rows::encoding::raw_key;
+use crate::rows::oauth::SignInRules;
+use crate::rows::{Rows, row, table};
+use crate::table::KeyTable;
+use crate::topics::Topic;
+use crate::users::token_access::SsoRuleTables;
 use crate::{State, limits};
 
 const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
 
-impl OAuthTables {
-    pub(crate) fn insert_sso_user(&mut self, sso_user: SsoUser) -> OAuthRow {
+/// The users who have signed in, or were removed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SsoUserTable {
+    rows: Rows<row::SsoUser>,
+    /// Each name as it is spelled, after its key.
+    by_key: KeyTable<(UserKey, String)>,
+    /// The names by the claim `sub`.
+    by_subject: NameIndex<String>,
+    groups_bytes: usize,
+}
+
+table! {
+    SsoUser: String => SsoUser, in sso_users.rows;
+    key: b"P" + raw_key;
+    codec: value(|user| user.owner.clone());
+    kind: SsoUser;
+    archive: Private(|user| {
+        // Each field is named, so that a new one does not compile until it is decided here.
+        let SsoUser { owner, subject, groups, confirmed, grants, removed } = user.clone();
+        Some(SsoUser { owner, subject, groups, confirmed, grants, removed })
+    });
+    insert: |state, entry, _, user| state.sso_users.insert(entry, user);
+    topics: |_, name, changed| changed.insert(Topic::owner(name));
+}
+
+impl SsoUserTable {
+    pub(super) fn insert(&mut self, entry: &mut Entry, sso_user: SsoUser) {
         let owner = sso_user.owner.clone();
-        self.remove_sso_user(&owner);
+        self.remove(entry, &owner);
         self.groups_bytes = self.groups_bytes.saturating_add(bytes(&sso_user.groups));
         if let Some(subject) = &sso_user.subject {
             self.by_subject.set(&subject.id, owner.clone(), true);
         }
-        self.sso_users.insert(sso_user_key(&owner), sso_user);
-        OAuthRow::SsoUser(owner)
+        self.by_key.insert((UserKey::of(&owner), owner.clone()));
+        self.rows.insert(entry, owner, sso_user);
     }
 
-    fn remove_sso_user(&mut self, owner: &str) -> Option<SsoUser> {
-        let old = self.sso_users.remove(&sso_user_key(owner))?;
+    fn remove(&mut self, entry: &mut Entry, owner: &str) -> Option<SsoUser> {
+        let old = self.rows.remove(entry, owner)?;
         self.groups_bytes = self.groups_bytes.saturating_sub(bytes(&old.groups));
         if let Some(subject) = &old.subject {
             self.by_subject.set(&subject.id, owner.into(), false);
         }
+        self.by_key.remove(&(UserKey::of(owner), owner.into()));
         Some(old)
     }
 
     fn with_subject(&self, subject: &Subject) -> impl Iterator<Item = &SsoUser> {
-        let names = self.by_subject.candidates(&subject.id);
-        let users = names.filter_map(|name| self.sso_users.get(&sso_user_key(name)));
+        let users = self.by_subject.candidates(&subject.id).filter_map(|name| self.rows.get(name));
         users.filter(move |user| user.subject.as_ref() == Some(subject))
+    }
+
+    /// The users with this key or a later one.
+    pub fn starting_at(&self, key: UserKey) -> impl Iterator<Item = &SsoUser> {
+        self.by_key.range((key, String::new())..).filter_map(|(_, name)| self.rows.get(name))
+    }
+
+    /// The size of all users' groups.
+    pub(crate) const fn groups_bytes(&self) -> usize {
+        self.groups_bytes
+    }
+
+    /// All SSO users, ordered by name.
+    pub fn iter(&self) -> impl Iterator<Item = &SsoUser> {
+        self.starting_at(UserKey::of(""))
     }
 }
 
@@ -55,18 +98,20 @@ fn bytes(groups: &[String]) -> usize {
     groups.iter().map(|group| group.len().saturating_add(1)).sum()
 }
 
-impl State {
+impl SsoRuleTables {
     /// The SSO rules. Without them, no user can sign in.
     #[must_use]
-    pub fn sign_in_rules(&self) -> Option<&SignInRules> {
-        self.oauth.rules.as_deref()
+    pub fn get(&self) -> Option<&SignInRules> {
+        self.rules.as_deref()
     }
+}
 
+impl State {
     /// The user of this name who has signed in, or who was removed. Of two accounts whose names
     /// differ only in letter case, only the exact spelling finds one.
     #[must_use]
     pub fn sso_user(&self, owner: &str) -> Option<&SsoUser> {
-        self.oauth.sso_users.get(&sso_user_key(owner)).or_else(|| {
+        self.sso_users.rows.get(owner).or_else(|| {
             let mut similar = self.sso_users_of_key(owner);
             match (similar.next(), similar.next()) {
                 (Some(only), None) => Some(only),
@@ -78,19 +123,9 @@ impl State {
     fn sso_users_of_key(&self, owner: &str) -> impl Iterator<Item = &SsoUser> {
         let key = UserKey::of(owner);
         let is_keyed = self.version() >= USER_KEYS;
-        let from = self.oauth.sso_users.range((key.clone(), String::new())..);
-        from.take_while(move |(found, _)| is_keyed && found.0 == key).map(|(_, sso_user)| sso_user)
-    }
-
-    /// All SSO users, ordered by name.
-    pub fn sso_users(&self) -> impl Iterator<Item = &SsoUser> {
-        self.oauth.sso_users.values()
-    }
-
-    /// Whether a grant that once existed is revoked. A deleted grant counts as revoked.
-    #[must_use]
-    pub fn is_revoked(&self, grant: &GrantId) -> bool {
-        self.grants.get(grant).is_none_or(|grant| grant.revoked_at.is_some())
+        let later = self.sso_users.by_key.range((key.clone(), String::new())..);
+        let names = later.take_while(move |(found, _)| is_keyed && *found == key);
+        names.filter_map(|(_, name)| self.sso_users.rows.get(name))
     }
 
     pub(crate) fn rules_put(
@@ -112,13 +147,12 @@ impl State {
     ) -> CommandStepResult {
         within("rules", text.len(), self.limit(Bound::SsoRulesBytes).max)?;
         let digest = |text: &str| -> [u8; 32] { Sha256::digest(text).into() };
-        let old = self.sign_in_rules();
+        let old = self.sso_rules.get();
         let before = old.map(|old| digest(&old.text));
         let after = Some(digest(&text));
         let changed = before != after;
         let revision = old.map_or(0, |old| old.revision).saturating_add(changed.into());
         if changed {
-            entry.touch(Row::OAuth(OAuthRow::Rules));
             let change = AdminChange {
                 actor,
                 action: AdminAction::SignInRules,
@@ -142,9 +176,9 @@ impl State {
     /// `Unauthorised::Unknown`: the name belongs to another account.
     pub(crate) fn sso_user_put(&mut self, entry: &mut Entry, put: SsoUserPut) -> CommandStepResult {
         let owner = put.tokens.owner.clone().ok_or(CommandResult::NotFound)?;
-        let account = self.user_of_account(&put.subject).into_iter();
+        let account = self.directory.of_account(&put.subject).into_iter();
         for name in account.flat_map(|user| &user.names).chain([&owner]) {
-            self.check_not_suspended(name)?;
+            self.scim.check_not_suspended(name)?;
         }
         self.follow_account(entry, &owner, &put)?;
         let mut sso_user = self.sso_user_for(owner, put.subject)?;
@@ -156,9 +190,9 @@ impl State {
         self.register_user(entry, &sso_user.owner, sso_user.subject.as_ref());
         applied(self.credential_put(entry, put.tokens))?;
         (sso_user.groups, sso_user.confirmed) = (put.groups, entry.t);
-        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        self.sso_users.insert(entry, sso_user);
         if let Some(code) = put.code {
-            entry.touch(Row::OAuth(self.oauth.insert_code(code)));
+            self.sign_ins.insert_code(entry, code);
         }
         Ok(DONE)
     }
@@ -172,7 +206,7 @@ impl State {
         name: &str,
         put: &SsoUserPut,
     ) -> CommandStepResult {
-        let user = self.user_of_account(&put.subject);
+        let user = self.directory.of_account(&put.subject);
         let user = user.filter(|user| !user.names.iter().any(|it| UserKey::matches(it, name)));
         let Some(former) = user.and_then(|user| user.names.last()).cloned() else {
             return Ok(DONE);
@@ -213,9 +247,10 @@ impl State {
         within("subject", subject.id.len(), limits::ADDRESS_BYTES)?;
         self.check_room(Bound::SsoUsers, 1)?;
         // A blocked account must not return under another name.
-        let is_blocked =
-            |other: &SsoUser| other.removed || other.grants.values().any(|id| self.is_revoked(id));
-        if self.oauth.with_subject(&subject).any(is_blocked) {
+        let is_blocked = |other: &SsoUser| {
+            other.removed || other.grants.values().any(|id| self.grants.is_revoked(id))
+        };
+        if self.sso_users.with_subject(&subject).any(is_blocked) {
             return Err(BARRED);
         }
         Ok(SsoUser { owner, subject: Some(subject), ..SsoUser::default() })
@@ -234,21 +269,14 @@ impl State {
         self.check_room(Bound::Groups, bytes(groups).saturating_sub(bytes(&sso_user.groups)))
     }
 
-    pub(crate) fn check_not_suspended(&self, owner: &str) -> Result<(), CommandResult> {
-        if self.is_suspended(owner) {
-            return Err(CommandResult::Unauthorised(Unauthorised::Suspended));
-        }
-        Ok(())
-    }
-
     /// Rejects a user who was removed, or whose grant for this server was revoked.
-    pub(crate) fn check_unbarred(
+    pub(crate) fn check_not_blocked(
         &self,
         sso_user: &SsoUser,
         server: &ServerId,
     ) -> Result<(), CommandResult> {
         let grant = sso_user.grants.get(server);
-        if sso_user.removed || grant.is_some_and(|grant| self.is_revoked(grant)) {
+        if sso_user.removed || grant.is_some_and(|grant| self.grants.is_revoked(grant)) {
             return Err(BARRED);
         }
         Ok(())
@@ -261,7 +289,7 @@ impl State {
             && self.check_groups(&sso_user, &groups).is_ok()
         {
             (sso_user.groups, sso_user.confirmed) = (groups, entry.t);
-            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+            self.sso_users.insert(entry, sso_user);
         }
     }
 
@@ -270,11 +298,11 @@ impl State {
         entry: &mut Entry,
         sso_user: &SsoUser,
     ) -> CommandStepResult {
-        if self.oauth.sso_users.contains_key(&sso_user_key(&sso_user.owner)) {
+        if self.sso_users.rows.contains_key(&sso_user.owner) {
             return Err(CommandResult::Conflict { revision: 0 });
         }
-        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user.clone())));
-        if !sso_user.removed || self.users_ever_named(&sso_user.owner).is_empty() {
+        self.sso_users.insert(entry, sso_user.clone());
+        if !sso_user.removed || self.directory.ever_named(&sso_user.owner).is_empty() {
             self.register_sso_user(entry, sso_user);
         }
         Ok(DONE)
@@ -292,27 +320,26 @@ impl State {
             removed: true,
             ..SsoUser::default()
         };
-        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        self.sso_users.insert(entry, sso_user);
         self.remove_codes_of(entry, owner);
     }
 
     pub(crate) fn rename_sso_user(&mut self, entry: &mut Entry, from: &str, to: &str) {
         self.remove_codes_of(entry, from);
         let stored = self.sso_user(from).map(|sso_user| sso_user.owner.clone());
-        if let Some(mut sso_user) = stored.and_then(|name| self.oauth.remove_sso_user(&name)) {
-            let old = core::mem::replace(&mut sso_user.owner, to.into());
-            entry.touch(Row::OAuth(OAuthRow::SsoUser(old)));
-            entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        if let Some(mut sso_user) = stored.and_then(|name| self.sso_users.remove(entry, &name)) {
+            sso_user.owner = to.into();
+            self.sso_users.insert(entry, sso_user);
         }
     }
 
     /// Removes a user's authorization codes, because the name may go to another account before they
     /// expire.
     fn remove_codes_of(&mut self, entry: &mut Entry, owner: &str) {
-        let codes = self.oauth.codes.values();
+        let codes = self.sign_ins.codes.values();
         let codes = codes.filter(|code| self.is_same_user(&code.owner, owner));
         for id in codes.map(|code| code.id).collect::<Vec<_>>() {
-            self.remove_code(entry, id);
+            self.sign_ins.remove_code(entry, id);
         }
     }
 
@@ -332,19 +359,18 @@ impl State {
             && let Some(subject) = &sso_user.subject
         {
             // An account that was stored under several names was removed under all of them.
-            let same = self.oauth.with_subject(subject).filter(|other| other.removed);
+            let same = self.sso_users.with_subject(subject).filter(|other| other.removed);
             for name in Vec::from_iter(same.map(|other| other.owner.clone())) {
-                self.oauth.remove_sso_user(&name);
-                entry.touch(Row::OAuth(OAuthRow::SsoUser(name)));
+                self.sso_users.remove(entry, &name);
             }
         }
-        sso_user.grants.retain(|_, grant| !self.is_revoked(grant));
+        sso_user.grants.retain(|_, grant| !self.grants.is_revoked(grant));
         if removed {
             sso_user.groups.clear();
         }
-        entry.touch(Row::OAuth(self.oauth.insert_sso_user(sso_user)));
+        self.sso_users.insert(entry, sso_user);
         if removed {
-            self.oauth.remove_sso_user(&stored);
+            self.sso_users.remove(entry, &stored);
         }
         let fields = (old, self.user_fields(owner));
         let event =
@@ -359,7 +385,7 @@ impl State {
         let grants = self.grants_of_owner(owner).filter(|grant| grant.revoked_at.is_none());
         let credentials = self.credentials_of(owner);
         let by_sso = sso_user.into_iter().flat_map(|sso_user| sso_user.grants.values());
-        let blocked = by_sso.filter(|grant| self.is_revoked(grant));
+        let blocked = by_sso.filter(|grant| self.grants.is_revoked(grant));
         Vec::from([
             ("status", status.into()),
             ("grants", grants.count().to_string()),

@@ -3,6 +3,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::Deserialize;
@@ -17,7 +18,11 @@ use crate::command::{
     CLIENT_VIEWS, GrantId, IDENTITY as IDENTITY_VERSION, Micros, RELEASE_1_1, RELEASE_1_2,
     RELEASE_2_0, ServerId,
 };
-use crate::rows::{Row, SignInRules};
+use crate::rows::encoding::raw_key;
+use crate::rows::{OptionalRow, SignInRules, row, table};
+
+use crate::topics::Topic;
+use crate::users::sso_users::SsoUserTable;
 use crate::{Bound, Grant, Server};
 
 /// In `team_groups`, stands for every user.
@@ -113,54 +118,103 @@ impl AccessRules {
     }
 }
 
+/// The SSO rules.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SsoRuleTables {
+    pub(super) rules: OptionalRow<row::SsoRules, Arc<SignInRules>>,
+    /// Parsed from `rules`.
+    pub(super) access: Option<Arc<AccessRules>>,
+    /// The oldest revision of the rules whose tokens may still work.
+    tokens_since: OptionalRow<row::TokensSince>,
+}
+
+table! {
+    SsoRules: () => SignInRules, in sso_rules.rules;
+    key: b"R" + raw_key;
+    codec: value(|_| ());
+    kind: SignInRules;
+    archive: WriteOnce;
+    insert: |state, entry, (), rules| state.sso_rules.set(entry, rules);
+    topics: |_, _, changed| changed.insert(Topic::SsoAccess);
+}
+
+table! {
+    TokensSince: () => u64, in sso_rules.tokens_since;
+    key: b"+" + raw_key;
+    codec: value(|_| ());
+    kind: Session;
+    archive: Elsewhere;
+    topics: |_, _, changed| changed.insert(Topic::SsoAccess);
+}
+
+impl SsoRuleTables {
+    pub(crate) fn set(&mut self, entry: &mut Entry, rules: SignInRules) {
+        self.access = AccessRules::parse(&rules.text).map(Arc::new);
+        self.rules.set(entry, Some(rules));
+    }
+
+    /// The groups to whose members a team may give access. `None` if the centre has listed none.
+    #[must_use]
+    pub fn groups_of_team(&self, team: &str) -> Option<&[String]> {
+        Some(self.access.as_ref()?.team_groups.get(team)?)
+    }
+
+    /// The server and the policy of each grant rule.
+    pub fn targets(&self) -> impl Iterator<Item = (&str, &str)> {
+        let rules = self.access.iter().flat_map(|rules| &rules.grants);
+        rules.map(|rule| (&*rule.server, &*rule.policy))
+    }
+}
+
+impl SsoUserTable {
+    /// Groups from another claim or provider say nothing about this one, so they become unknown.
+    fn forget_reported_groups(&mut self, entry: &mut Entry) {
+        for mut user in Vec::from_iter(self.iter().filter(|it| !it.removed).cloned()) {
+            (user.groups, user.confirmed) = (Vec::new(), Micros(0));
+            self.insert(entry, user);
+        }
+    }
+}
+
 impl State {
     pub(super) fn replace_rules(&mut self, entry: &mut Entry, rules: SignInRules) {
-        let old = self.oauth.access.take();
+        let old = self.sso_rules.access.take();
         let revision = rules.revision;
-        self.oauth.set_rules(rules);
-        let new = self.oauth.access.as_ref().filter(|it| it.has_groups_claim());
+        self.sso_rules.set(entry, rules);
+        let new = self.sso_rules.access.as_ref().filter(|it| it.has_groups_claim());
         let has_new_source = new
             .zip(old.as_ref())
             .is_some_and(|(new, old)| new.groups_source() != old.groups_source());
         if has_new_source && self.version() >= IDENTITY_VERSION {
-            self.forget_reported_groups(entry);
+            self.sso_users.forget_reported_groups(entry);
         }
         if self.version() >= CLIENT_VIEWS {
-            let both = self.oauth.access.as_ref().zip(old);
+            let both = self.sso_rules.access.as_ref().zip(old);
             let continues = both.is_some_and(|(new, old)| new.continues(&old));
-            let since = self.oauth.tokens_since.unwrap_or_else(|| revision.saturating_sub(1));
-            self.oauth.tokens_since = Some(if continues { since } else { revision });
-            entry.touch(Row::TokensSince);
-        }
-    }
-
-    /// Groups from another claim or provider say nothing about this one, so they become unknown.
-    fn forget_reported_groups(&mut self, entry: &mut Entry) {
-        for mut user in Vec::from_iter(self.sso_users().filter(|it| !it.removed).cloned()) {
-            (user.groups, user.confirmed) = (Vec::new(), Micros(0));
-            entry.touch(Row::OAuth(self.oauth.insert_sso_user(user)));
+            let since = self.sso_rules.tokens_since.unwrap_or_else(|| revision.saturating_sub(1));
+            self.sso_rules.tokens_since.set(entry, Some(if continues { since } else { revision }));
         }
     }
 
     /// The servers of a sign-in's grant that its token no longer opens. `None` if the token has
     /// ended.
     pub(super) fn outdated_servers(&self, grant: &GrantId, revision: u64) -> Option<Vec<ServerId>> {
-        if !self.are_rules(revision) {
-            self.oauth.tokens_since.filter(|since| *since <= revision)?;
+        if !self.sso_rules.has_revision(revision) {
+            self.sso_rules.tokens_since.filter(|since| *since <= revision)?;
             return self.compare_access(grant);
         }
         // A move changes whose rules count. If tokens outlived that, the next change of any team's
         // rules would end them.
         if self.version() >= RELEASE_1_2
-            && self.teams().next().is_some()
+            && self.teams.iter().next().is_some()
             && !self.is_grant_suspended(grant)
         {
             return self.compare_access(grant);
         }
         // A provisioned user's groups can change at any time, so each call compares the access. A
         // suspended user passes here, and is then denied with the more helpful reason.
-        let owner = || self.grant(grant)?.owner.as_deref();
-        let user = self.has_scim_users().then(|| self.scim_user_for(owner()?)).flatten();
+        let owner = || self.grants.get(grant)?.owner.as_deref();
+        let user = self.scim.has_users().then(|| self.scim.user_for(owner()?)).flatten();
         if user.is_some_and(|user| user.profile.is_active) {
             self.compare_access(grant)
         } else {
@@ -168,31 +222,25 @@ impl State {
         }
     }
 
-    /// The groups to whose members a team may give access. `None` if the centre has listed none.
-    #[must_use]
-    pub fn groups_of_team(&self, team: &str) -> Option<&[String]> {
-        Some(self.oauth.access.as_ref()?.team_groups.get(team)?)
-    }
-
     /// Whether the team's SSO rules can match anybody.
     #[must_use]
     pub fn may_team_reach_users(&self, team: &str) -> bool {
-        self.may_team_give_access(team, self.groups_of_team(team).unwrap_or_default())
+        self.may_team_give_access(team, self.sso_rules.groups_of_team(team).unwrap_or_default())
     }
 
     pub(crate) fn may_team_give_access(&self, team: &str, groups: &[String]) -> bool {
         let is_by_default = self.version() < RELEASE_2_0;
-        match self.groups_of_team(team) {
+        match self.sso_rules.groups_of_team(team) {
             Some(limit) => {
                 limit.iter().any(|it| groups.contains(it) || (it == EVERYONE && !is_by_default))
             }
-            None => is_by_default || self.team_reach(team).has_all_users,
+            None => is_by_default || self.access.team_reach(team).has_all_users,
         }
     }
 
     /// The grant rules that match a user who is in these groups, in order, with their servers.
     fn rules_of(&self, owner: &str, groups: &[String]) -> Vec<(&AccessRule, &Server)> {
-        let Some(rules) = &self.oauth.access else {
+        let Some(rules) = &self.sso_rules.access else {
             return Vec::new();
         };
         let of_groups = groups.iter().filter_map(|group| rules.by_group.get(group)).flatten();
@@ -200,7 +248,8 @@ impl State {
         let named = named.filter(|(_, name)| self.is_same_user(name, owner));
         let all = of_groups.chain(named.map(|(at, _)| at)).chain(&rules.for_everyone);
         let matching = BTreeSet::from_iter(all).into_iter().filter_map(|at| rules.grants.get(*at));
-        let matching = matching.filter_map(|rule| Some((rule, self.server_by_name(&rule.server)?)));
+        let matching =
+            matching.filter_map(|rule| Some((rule, self.servers.by_name(&rule.server)?)));
         let counts = |(rule, server): &(&AccessRule, &Server)| {
             if self.version() < RELEASE_1_2 {
                 // Members of an earlier version go on to the next rule.
@@ -208,7 +257,7 @@ impl State {
             }
             // A team has no say on another's server, not even to deny.
             rule.team.as_deref().is_none_or(|team| {
-                self.team_of_server(server.id) == Some(team)
+                self.teams.team_of_server(server.id) == Some(team)
                     && self.may_team_give_access(team, groups)
             })
         };
@@ -218,15 +267,16 @@ impl State {
     /// A team's rule needs the team's server and policy.
     fn may_rule_use_policy(&self, rule: &AccessRule, server: &Server) -> bool {
         match rule.team.as_deref() {
-            None => self.may_use_policy(server.id, &rule.policy),
+            None => self.teams.may_use_policy(server.id, &rule.policy),
             team => {
-                self.team_of_server(server.id) == team && self.team_of_policy(&rule.policy) == team
+                self.teams.team_of_server(server.id) == team
+                    && self.teams.team_of_policy(&rule.policy) == team
             }
         }
     }
 
     fn is_broken(&self, rule: &AccessRule, server: &Server) -> bool {
-        self.policy(&rule.policy).is_none() || !self.may_rule_use_policy(rule, server)
+        self.policies.get(&rule.policy).is_none() || !self.may_rule_use_policy(rule, server)
     }
 
     /// For each server, the first matching rule that needs no request.
@@ -241,13 +291,13 @@ impl State {
     }
 
     /// The servers on which a membership that is not known could give the user another policy.
-    fn doubtful_among(
+    fn servers_in_doubt(
         &self,
         first: &FirstRules<'_>,
         owner: &str,
         groups: &Memberships,
     ) -> BTreeSet<ServerId> {
-        let Some(rules) = self.oauth.access.as_ref() else {
+        let Some(rules) = self.sso_rules.access.as_ref() else {
             return BTreeSet::new();
         };
         if !groups.has_doubt() {
@@ -283,7 +333,7 @@ impl State {
     ) -> BTreeMap<ServerId, &AccessRule> {
         let groups = self.memberships(owner, claim);
         let mut first = self.first_rules(owner, &groups.certain);
-        for server in self.doubtful_among(&first, owner, &groups) {
+        for server in self.servers_in_doubt(&first, owner, &groups) {
             first.remove(&server);
         }
         // The oldest members compare a token's access with that of a broken rule too.
@@ -305,10 +355,10 @@ impl State {
     pub fn servers_needing_groups(&self, owner: &str, claim: &[String]) -> BTreeSet<ServerId> {
         let groups = self.memberships(owner, self.known_claim(claim));
         let first = self.first_rules(owner, &groups.certain);
-        let mut servers = self.doubtful_among(&first, owner, &groups);
+        let mut servers = self.servers_in_doubt(&first, owner, &groups);
         let reads_groups = |(id, (rule, _)): &(&ServerId, &(&AccessRule, &Server))| {
             let mut policies =
-                self.policy(&rule.policy).into_iter().chain(self.guardrails_on(**id));
+                self.policies.get(&rule.policy).into_iter().chain(self.guardrails_on(**id));
             groups.is_unknown && policies.any(|policy| policy.text.contains("\"user.groups\""))
         };
         servers.extend(first.iter().filter(reads_groups).map(|(id, _)| *id));
@@ -349,15 +399,9 @@ impl State {
         self.access_offers(user).iter().any(|it| it.server.id == server && it.policy == policy)
     }
 
-    /// The server and the policy of each grant rule.
-    pub fn sso_rule_targets(&self) -> impl Iterator<Item = (&str, &str)> {
-        let rules = self.oauth.access.iter().flat_map(|rules| &rules.grants);
-        rules.map(|rule| (&*rule.server, &*rule.policy))
-    }
-
     /// See [`Self::outdated_servers`].
     fn compare_access(&self, grant: &GrantId) -> Option<Vec<ServerId>> {
-        let grant = self.grant(grant)?;
+        let grant = self.grants.get(grant)?;
         let user = self.sso_user(grant.owner.as_deref()?)?;
         let mut rules = self.standing_rules(&user.owner, self.claim_of(user));
         rules.retain(|server, _| self.would_cover(grant, user, *server));
@@ -379,9 +423,9 @@ impl State {
             held.keys().partition(|server| given.get(server) == held.get(server));
         // Revoked grants count too, or one team's revocation would end the token for another.
         let is_of_one_team = |server: &ServerId| {
-            let team = self.team_of_server(*server);
+            let team = self.teams.team_of_server(*server);
             let mut others = user.grants.keys().filter(|it| **it != ServerId::ALL);
-            team.is_some() && others.any(|other| self.team_of_server(*other) != team)
+            team.is_some() && others.any(|other| self.teams.team_of_server(*other) != team)
         };
         let gained = given.keys().filter(|server| !held.contains_key(server));
         let lasts = !kept.is_empty() && outdated.iter().chain(gained).all(is_of_one_team);
@@ -392,7 +436,7 @@ impl State {
     fn would_cover(&self, grant: &Grant, user: &SsoUser, server: ServerId) -> bool {
         // A hooks server needs a sign-in of its own. Members of an earlier version count it among
         // all servers anyway.
-        let is_reachable = self.server(&server).is_some_and(|it| !it.upstream.is_hooks())
+        let is_reachable = self.servers.get(&server).is_some_and(|it| !it.upstream.is_hooks())
             || self.version() < IDENTITY_VERSION
             || (server == grant.server && self.version() >= RELEASE_1_1);
         // A user for whose new grant there is no room keeps their other servers.
@@ -402,6 +446,6 @@ impl State {
         is_reachable
             && has_room
             && [ServerId::ALL, server].contains(&grant.server)
-            && self.check_unbarred(user, &server).is_ok()
+            && self.check_not_blocked(user, &server).is_ok()
     }
 }

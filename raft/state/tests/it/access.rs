@@ -90,17 +90,17 @@ fn a_removal_is_remembered_until_the_access_is_given_again_unless_the_files_made
     let remove = ToolCommand::RoleRemove { actor: "admin".into(), user: "BOB".into() };
     world.accept(vec![assign("Bob"), remove.into(), revoke(GRANT)]);
     let removed = [bot(), RemovedAccess::Role("bob".into())];
-    assert!(removed.iter().all(|it| world.state.removal_of(it).is_some()));
+    assert!(removed.iter().all(|it| world.state.access.removal_of(it).is_some()));
     let Command::GrantPut(again) = new_grant(1) else { panic!("another command") };
     let id = again.grant;
     let again = Command::GrantPut(GrantPut { label: "ci-bot".into(), ..again });
     world.accept(vec![assign("bob"), again]);
-    assert!(removed.iter().all(|it| world.state.removal_of(it).is_none()));
+    assert!(removed.iter().all(|it| world.state.access.removal_of(it).is_none()));
 
     let basis = world.state.configuration_digest();
     world.accept(vec![propose("plan", set("admin", Some(basis), &[revoke(id)]))]);
-    assert!(world.state.is_revoked(&id));
-    assert_eq!(world.state.removal_of(&bot()), None);
+    assert!(world.state.grants.is_revoked(&id));
+    assert_eq!(world.state.access.removal_of(&bot()), None);
 }
 
 #[test]
@@ -113,7 +113,8 @@ fn a_removal_that_files_name_is_never_displaced() {
         let id = put.grant;
         world.accept(vec![Command::GrantPut(put), revoke(id)]);
     }
-    let is_kept = |name: &str| world.state.removal_of(&RemovedAccess::Grant(name.into())).is_some();
+    let is_kept =
+        |name: &str| world.state.access.removal_of(&RemovedAccess::Grant(name.into())).is_some();
     assert_eq!(["ci-bot", "new-1", "new-2", "new-3"].map(is_kept), [true, false, false, true]);
 }
 
@@ -155,7 +156,7 @@ fn only_a_central_lock_on_the_whole_user_suspends_a_role_and_none_is_lifted_by_i
 /// The group `support` gets the policy `small`, and everybody else `p`.
 fn with_group_rule(version: u16) -> World {
     let mut world = World::of_version(version);
-    let server = world.state.server(&SERVER).unwrap().name.clone();
+    let server = world.state.servers.get(&SERVER).unwrap().name.clone();
     let rules = json!({"provider": {"groups": "groups"}, "grants": [
         {"server": server, "policy": "small", "groups": ["support"]},
         {"server": server, "policy": "p"},
@@ -227,8 +228,8 @@ fn the_rise_and_a_restore_keep_what_objects_depended_on() {
     let restored = world.state.with_current_defaults();
     world.upgrade_to(RELEASE_2_0);
     for state in [&world.state, &restored] {
-        assert!(state.removal_of(&bot()).is_some());
-        assert_eq!(state.grant(&id).unwrap().isolation(), Some(ReachOrigin::Inherited));
+        assert!(state.access.removal_of(&bot()).is_some());
+        assert_eq!(state.grants.get(&id).unwrap().isolation(), Some(ReachOrigin::Inherited));
         let expected = TeamReach {
             has_all_users: true,
             capture: TeamCapture::Any,
@@ -236,10 +237,10 @@ fn the_rise_and_a_restore_keep_what_objects_depended_on() {
             approves_guardrails: None,
         };
         assert_eq!(
-            ["red", "idle"].map(|it| state.team_reach(it)),
+            ["red", "idle"].map(|it| state.access.team_reach(it)),
             [expected, TeamReach::default()]
         );
-        assert_eq!(state.two_person(), TwoPersonMode::Everything);
+        assert_eq!(state.changes.two_person_mode(), TwoPersonMode::Everything);
         assert_eq!(Vec::from_iter(state.roles_with_seen_tokens().map(|it| &*it.user)), ["bob"]);
     }
 }

@@ -53,7 +53,7 @@ fn an_admitted_call_says_where_it_is_recorded() {
         (&"calls".into(), &"hour".into(), &"grant".into(), &2.into())
     );
     assert_eq!(held["window_start"], START);
-    let open = world.state.open_call(&call(1)).unwrap();
+    let open = world.state.calls.get_open(&call(1)).unwrap();
     assert_eq!((open.node, open.boot, open.index), (1, 100, calls[0].index));
 }
 
@@ -88,7 +88,7 @@ fn an_inactive_grant_writes_one_deny_auth_record_and_no_intent() {
         assert_eq!((&record["reason"], &record["count"]), (&reason.into(), &1.into()));
         assert_eq!(record["grant"], "grant0000001");
         assert_eq!(record["source"], "admission");
-        assert_eq!((world.used(), world.state.open_count()), (0, 0));
+        assert_eq!((world.used(), world.state.calls.open_count()), (0, 0));
     }
 }
 
@@ -145,7 +145,7 @@ fn one_revision_that_differs_makes_a_call_stale_without_record_or_charge() {
         let before = world.records().len();
         assert_eq!(ask(&mut world, 1, vec![charge(0, 1)]), CommandResult::Stale, "{what}");
         assert_eq!((world.records().len(), world.used()), (before, 0), "{what}");
-        assert_eq!(world.state.gs(&GRANT), 0, "{what}");
+        assert_eq!(world.state.record_counts.gs(&GRANT), 0, "{what}");
     }
 }
 
@@ -197,7 +197,7 @@ fn the_call_that_would_pass_the_max_is_denied_and_costs_nothing() {
     assert_eq!(record["rule"], "/tools/post/limits/calls");
     assert_eq!(record["reason"], "limit");
     assert!(record.get("reservations").is_none());
-    assert_eq!((world.used(), world.state.open_count()), (2, 1));
+    assert_eq!((world.used(), world.state.calls.open_count()), (2, 1));
     world.admit(3, vec![charge(0, 1)]);
 }
 
@@ -212,7 +212,7 @@ fn the_first_limit_in_order_denies_and_nothing_is_charged() {
     let charges = |order: [u32; 3]| order.map(|limit| charge(limit, 2)).to_vec();
     assert_eq!(denial(ask(&mut world, 1, charges([0, 1, 2]))).by, DeniedBy::Limit(1));
     assert_eq!(denial(ask(&mut world, 2, charges([0, 2, 1]))).by, DeniedBy::Limit(2));
-    assert_eq!(world.state.counters().count(), 0);
+    assert_eq!(world.state.counters.iter().count(), 0);
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn a_policy_denial_is_recorded_with_its_rule_and_message() {
         assert_eq!(record["pointer"].as_str(), pointer);
         assert_eq!(record["reason"].as_str(), reason);
         assert_eq!(record["message"].as_str(), message);
-        assert_eq!(world.state.open_count(), 0, "a denial has no outcome");
+        assert_eq!(world.state.calls.open_count(), 0, "a denial has no outcome");
     }
 }
 
@@ -440,7 +440,7 @@ fn a_batch_with_a_denial_runs_nothing_and_costs_nothing() {
         ]
     );
     assert_eq!(world.records().len(), before + 2, "only the denied ones are recorded");
-    assert_eq!((world.used(), world.state.open_count()), (0, 0));
+    assert_eq!((world.used(), world.state.calls.open_count()), (0, 0));
 }
 
 #[test]
@@ -478,7 +478,7 @@ fn assert_open_calls_bounded(mut world: World, full: usize) {
             assert!(matches!(result, CommandResult::Admitted(_)), "{result:?}");
         }
     }
-    assert_eq!(world.state.open_count_of(&GRANT), full - 1);
+    assert_eq!(world.state.calls.open_count_of(&GRANT), full - 1);
     let before = world.records().len();
     let mut charged = id(full);
     charged.decision = tollbook_state::command::Decision::Allow { charges: vec![charge(0, 1)] };

@@ -45,7 +45,7 @@ impl World {
                 url: url.into(),
                 headers: vec![("authorization".into(), "Bearer {stored:key}".into())],
             },
-            expected: self.state.server(&SERVER).unwrap().revision,
+            expected: self.state.servers.get(&SERVER).unwrap().revision,
             ..server_put()
         }));
     }
@@ -63,7 +63,7 @@ impl World {
             ..AdmissionControls::default()
         };
         let intent = Intent {
-            server_revision: self.state.server(&SERVER).unwrap().revision,
+            server_revision: self.state.servers.get(&SERVER).unwrap().revision,
             ..intent(vec![allow(id, vec![])])
         };
         (intent.into(), vec![controls])
@@ -121,7 +121,7 @@ fn an_approval_is_void_once_its_terms_change() {
                 world.upgrade_to(APPROVAL_TERMS);
             }
             change(&mut world);
-            let status = world.state.request(&request).unwrap().status;
+            let status = world.state.requests.get(&request).unwrap().status;
             assert!(passes || what.ends_with("expires") || status == ApprovalStatus::Void);
             assert_eq!(world.attempt(2, 1, 48).is_none(), passes, "{what}");
         }
@@ -158,7 +158,7 @@ fn only_a_call_that_provably_did_not_run_gives_its_approval_back() {
         assert!(world.attempt(2, 1, 1).is_none());
         assert_ne!(world.request_for(3, 1), request, "it is in use");
         world.one(outcome(call(2), status, never_reached));
-        assert_eq!(world.state.request(&request).is_some(), is_back);
+        assert_eq!(world.state.requests.get(&request).is_some(), is_back);
         assert_eq!(world.attempt(4, 1, 1).is_none(), is_back, "{status:?}");
     }
 }
@@ -240,7 +240,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 1] {
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
     let mut world = paused(RELEASE_1_2);
     assert!(world.continues(3, 1, 10));
-    let id = &world.state.requests().next().unwrap().id;
+    let id = &world.state.requests.iter().next().unwrap().id;
     let row = world.state.stored().find(|(key, _)| key.ends_with(id.as_bytes())).unwrap();
     [("continued_request", row)].into_iter()
 }
@@ -256,7 +256,7 @@ fn an_approval_carries_into_one_continuation_of_each_input_round() {
     assert!(world.continues(7, 1, 20));
     world.one(outcome(call(7), Status::Ok, false));
     assert!(!world.continues(8, 1, 20));
-    assert!(world.state.requests().all(|request| request.status == ApprovalStatus::Waiting));
+    assert!(world.state.requests.iter().all(|request| request.status == ApprovalStatus::Waiting));
 }
 
 #[test]
@@ -296,5 +296,5 @@ fn an_approval_covers_no_input_that_the_server_has_not_asked_for() {
 
 #[test]
 fn an_earlier_cluster_version_uses_an_approval_up_in_the_first_round() {
-    assert_eq!(paused(RELEASE_1_1).state.requests().count(), 0);
+    assert_eq!(paused(RELEASE_1_1).state.requests.iter().count(), 0);
 }

@@ -47,7 +47,7 @@ fn world() -> (World, u64) {
         IssuerCommand::Put { actor: "admin".into(), name: "idp".into(), settings, expected: 0 };
     let mut world = World::of_version(IDENTITY);
     world.run(vec![rules("{}").into(), trust.into()]);
-    let revision = world.state.issuer("idp").unwrap().revision;
+    let revision = world.state.issuers.get("idp").unwrap().revision;
     (world, revision)
 }
 

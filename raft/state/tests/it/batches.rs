@@ -118,5 +118,5 @@ fn a_batch_with_too_many_commands_or_sequence_zero_is_rejected() {
     assert_eq!(effects.rejected, Some(Rejection::TooLarge { what: "commands", limit }));
     let zero = BatchId { sequence: 0, ..place };
     assert_eq!(world.batch(&batch(zero, 1)).rejected, Some(Rejection::Sequence));
-    assert_eq!(world.state.open_count(), 0);
+    assert_eq!(world.state.calls.open_count(), 0);
 }

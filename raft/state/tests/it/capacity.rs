@@ -24,10 +24,14 @@ fn use_of(world: &World, bound: Bound) -> LimitUse {
 /// Whether the entry of this step is in a table that displaces old ones.
 fn is_stored(world: &World, bound: Bound, step: u8) -> bool {
     if bound == Bound::HookFacts {
-        return world.state.hook_fact(&hooks::key(HookFactKind::Call, step.into())).is_some();
+        return world.state.hooks.fact(&hooks::key(HookFactKind::Call, step.into())).is_some();
     }
     if bound == Bound::Removals {
-        return world.state.removal_of(&RemovedAccess::Grant(format!("new-{step}"))).is_some();
+        return world
+            .state
+            .access
+            .removal_of(&RemovedAccess::Grant(format!("new-{step}")))
+            .is_some();
     }
     world.rows.keys().any(|key| key.ends_with(&[step; 16]))
 }
@@ -175,7 +179,7 @@ fn an_sso_user_who_gains_a_server_without_room_keeps_the_others() {
                 vec![rules(None)]
             });
 
-            let revision = world.state.sign_in_rules().unwrap().revision;
+            let revision = world.state.sso_rules.get().unwrap().revision;
             let full = world.state.full(Bound::Grants);
             assert_eq!(world.one(servers(revision, vec![part(2, 2)])), full);
             assert_eq!(world.one(servers(revision, vec![part(2, 2), part(1, 1)])) != full, keeps);
@@ -191,9 +195,9 @@ fn a_further_server_gets_the_room_of_a_revoked_grant() {
         world.lower_limit(Bound::Grants, 2);
         world.accept(vec![new_grant(5)]);
         assert_eq!(world.one(add(part(1, 1), "mail")), world.state.full(Bound::Grants));
-        world.one(revoke(world.state.grant_by_label("new-5").unwrap().id));
+        world.one(revoke(world.state.grants.by_label("new-5").unwrap().id));
         world.one(add(part(1, 1), "mail"));
-        assert_eq!(world.state.grant(&part(1, 1).id).is_some(), gets_room);
+        assert_eq!(world.state.grants.get(&part(1, 1).id).is_some(), gets_room);
         assert_eq!(world.state.count(Bound::Grants), 2);
     }
 }

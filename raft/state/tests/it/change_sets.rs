@@ -118,7 +118,8 @@ pub(crate) fn annotation_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>,
     let mut world = World::of_version(ANNOTATIONS);
     let basis = world.state.configuration_digest();
     world.one(propose("a", set("ann", Some(basis), &[new_grant(1)])));
-    let managed = Vec::from_iter(world.state.managed("").map(|(name, of)| [&**name, &**of]));
+    let managed =
+        Vec::from_iter(world.state.annotations.managed("").map(|(name, of)| [&**name, &**of]));
     assert_eq!(managed, [["grant/new-1", "4f2a9c1"]]);
     let rows = world.rows.into_iter().filter(|(key, _)| key[0] == b'2');
     ["annotations"].into_iter().zip(rows)
@@ -137,7 +138,7 @@ fn a_set_that_fails_at_any_step_leaves_no_change_and_no_record() {
         assert_eq!(world.of_kind("admin"), records);
     }
     world.one(propose("a", set("ann", Some(before), &[new_grant(1), new_grant(2)])));
-    assert_eq!(world.state.grants().count(), 3);
+    assert_eq!(world.state.grants.iter().count(), 3);
     let last = world.last();
     assert_eq!([&last["action"], &last["name"]], ["apply", "4f2a9c1"]);
     world.check_objects();
@@ -174,7 +175,7 @@ fn a_rename_keeps_grants_and_role_and_rejects_a_taken_name() {
     assert_eq!(taken, CommandResult::Conflict { revision: 0 });
     world.one(rename("Ann", "anne"));
     assert!(!world.state.knows_user("ann"));
-    assert_eq!(world.state.grant(&GRANT).unwrap().owner.as_deref(), Some("anne"));
+    assert_eq!(world.state.grants.get(&GRANT).unwrap().owner.as_deref(), Some("anne"));
     assert_eq!(world.state.role_servers("anne"), ["chat"]);
     world.check_objects();
 }
@@ -189,6 +190,9 @@ fn further_kinds_are_marked_as_managed_only_once_all_nodes_do_so() {
             TeamCommand::Put { actor: "root".into(), name: "red".into(), description: "d".into() };
         let basis = Some(world.state.configuration_digest());
         world.one(propose("a", set("root", basis, &[new_grant(1), team.into()])));
-        assert_eq!(Vec::from_iter(world.state.managed("").map(|(name, _)| name.as_str())), marked);
+        assert_eq!(
+            Vec::from_iter(world.state.annotations.managed("").map(|(name, _)| name.as_str())),
+            marked
+        );
     }
 }

@@ -80,7 +80,7 @@ fn nothing_but_genesis_is_applied_before_genesis() {
     assert_eq!(results[0], CommandResult::Recorded { first: 0, count: 1 });
     assert_eq!(results[1], CommandResult::Rejected(Rejection::Genesis));
     assert_eq!(world.records().len(), 1);
-    assert_eq!(world.state.genesis().unwrap().origin, genesis().origin);
+    assert_eq!(world.state.cluster.genesis().unwrap().origin, genesis().origin);
 }
 
 #[test]

@@ -262,13 +262,13 @@ impl Pair {
         }
         let (state, oracle) = (&self.world.state, &self.oracle);
         for node in 0..12 {
-            assert_eq!(state.is_removed(node), oracle.removed(node), "{node}");
+            assert_eq!(state.cluster.is_removed(node), oracle.removed(node), "{node}");
             let newest = oracle.newest(node).map(|(start, boot, _)| (start, boot));
-            assert_eq!(state.starts(node), newest, "{node}");
+            assert_eq!(state.cluster.last_boot(node), newest, "{node}");
         }
         assert_eq!(state.version(), oracle.version);
         assert_eq!(state.config_epoch(), oracle.epochs);
-        assert_eq!(state.log_key(), oracle.keys.last().map(String::as_str));
+        assert_eq!(state.cluster.log_key(), oracle.keys.last().map(String::as_str));
     }
 }
 

@@ -80,14 +80,15 @@ fn changes_are_bounded_and_end_after_a_week() {
     assert_eq!(world.one(propose(200, ChangeKind::Proposal)), world.state.full(Bound::Changes));
     world.wait(limits::WEEK_US);
     world.one(propose(200, ChangeKind::Proposal));
-    assert_eq!(world.state.change_requests().count(), 1);
+    assert_eq!(world.state.changes.iter().count(), 1);
 }
 
 #[test]
 fn the_last_twenty_texts_are_kept() {
     let mut world = World::of_version(CONSOLE);
     world.run((100..130).map(|digest| Command::PolicyPut(revision(digest))).collect());
-    let kept = (0..40).filter(|at| world.state.former_text(&revision(0).name, *at).is_some());
+    let kept = (0..40)
+        .filter(|at| world.state.policy_history.former_text(&revision(0).name, *at).is_some());
     assert_eq!(Vec::from_iter(kept), Vec::from_iter(11..=30));
 }
 

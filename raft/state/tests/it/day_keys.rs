@@ -56,11 +56,11 @@ fn past_keys_stay_on_disk_and_a_backup_has_them() {
     world.one(put(GRANT, TODAY - 999..=TODAY, 7, false));
     assert!(world.state.to_bytes().len() - before < 400);
     let sealed = Some(StoredDayKey::Sealed(key(7)));
-    let found = [0, 1, 2, 1000].map(|ago| world.state.day_key(&GRANT, TODAY - ago));
+    let found = [0, 1, 2, 1000].map(|ago| world.state.day_keys.get(&GRANT, TODAY - ago));
     assert_eq!(found, [sealed, sealed, Some(StoredDayKey::OnDisk), None]);
     let rows = Vec::from_iter(world.rows.clone());
     let backup = [encode_row_count(rows.len() - 1000), encode_rows(&rows)].concat();
-    assert_eq!(State::from_bytes(&backup).unwrap().day_key(&GRANT, TODAY - 999), sealed);
+    assert_eq!(State::from_bytes(&backup).unwrap().day_keys.get(&GRANT, TODAY - 999), sealed);
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn the_first_key_stays_and_an_erased_day_gets_no_other() {
     let plain = |day| Command::DayKeyPut { grant: GRANT, day, key: DayKey([9; 32]) };
     world.run(vec![put(GRANT, [5, 6, TODAY], 8, false), plain(5), plain(6)]);
     assert_eq!(on_disk(&world), [(6, 7)]);
-    assert_eq!(Vec::from_iter(world.state.days_with_keys(GRANT)), [6]);
+    assert_eq!(Vec::from_iter(world.state.day_keys.days_with_keys(GRANT)), [6]);
     assert!(!world.state.to_bytes().windows(32).any(|bytes| bytes == [7; 32]));
 }
 
@@ -80,8 +80,8 @@ fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
     world.day_keys(3);
     world.run(vec![put(GRANT, [0], 8, false), erase(1), put(GRANT, 0..4, 7, true)]);
     assert_eq!(on_disk(&world), [(0, 7), (2, 7)]);
-    assert_eq!(world.state.plain_day_keys().count(), 0);
-    assert!(world.state.has_had_day_key(&GRANT, 1));
+    assert_eq!(world.state.day_keys.iter_plain().count(), 0);
+    assert!(world.state.day_keys.has_had(&GRANT, 1));
 }
 
 #[test]

@@ -86,7 +86,7 @@ fn a_long_policy_is_recorded_whole_and_a_definition_only_once_accepted() {
     assert_eq!(text_of(&world, 2), text);
     world.run(vec![crate::tools::hold(), listed(5), listed(5), listed(6)]);
     assert_eq!((text_of(&world, 5), text_of(&world, 6)), ("definition 5".into(), String::new()));
-    let (actor, hash) = ("admin".into(), world.state.inventory_hash(SERVER));
+    let (actor, hash) = ("admin".into(), world.state.tools.inventory_hash(SERVER));
     world.one(ToolCommand::Accept { actor, server: SERVER, hash, tools: vec![] }.into());
     assert_eq!(text_of(&world, 6), "definition 6");
 }
@@ -107,9 +107,9 @@ fn a_large_baseline_takes_several_entries_and_describes_each_grant_once() {
     let Command::NodeStart { software, start, .. } = node_start(2) else { panic!("it is a start") };
     let (speaks, version) = (PAYLOADS, PAYLOADS);
     world.run(vec![Command::NodeStart { software, start, speaks }, Command::Version { version }]);
-    assert!(world.state.baseline_is_due());
+    assert!(world.state.log.baseline_is_due());
     world.one(Command::Baseline);
-    assert!(!world.state.baseline_is_due());
+    assert!(!world.state.log.baseline_is_due());
     world.one(Command::Baseline);
     let mut kinds = objects(&world);
     assert_eq!(kinds.iter().filter(|kind| *kind == "grant").count(), 1_001);

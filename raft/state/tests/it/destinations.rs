@@ -115,13 +115,14 @@ fn assert_recorded(result: &CommandResult) {
 fn a_position_moves_only_forward_under_its_own_revision_and_writes_no_record() {
     let mut world = World::of_version(DESTINATIONS);
     world.one(destination("siem", DestinationKind::Http));
-    let (revision, records) = (world.state.destination("siem").unwrap().revision, world.records());
+    let (revision, records) =
+        (world.state.destinations.get("siem").unwrap().revision, world.records());
     world.run(vec![delivered(revision, 4, 2), delivered(revision, 3, 3), delivered(0, 5, 5)]);
     assert_eq!(world.one(delivered(revision, 1000, 5)), CommandResult::Stale);
     assert_eq!(world.records(), records);
     world.one(destination("siem", DestinationKind::Splunk));
     assert_eq!(world.one(delivered(revision, 5, 5)), CommandResult::NotFound);
-    let position = world.state.destination("siem").unwrap().position;
+    let position = world.state.destinations.get("siem").unwrap().position;
     assert_eq!((position.next, position.oldest_needed), (4, 2));
     let other = world.one(destination("siem", DestinationKind::Slack));
     assert!(matches!(other, CommandResult::Conflict { .. }));
@@ -135,7 +136,7 @@ fn only_the_recorded_override_prunes_what_an_export_needs() {
         destination("siem", DestinationKind::Http),
         destination("chat", DestinationKind::Slack),
     ]);
-    world.one(delivered(world.state.destination("siem").unwrap().revision, 4, 2));
+    world.one(delivered(world.state.destinations.get("siem").unwrap().revision, 4, 2));
     let [plain, before, expired, unexported] = prunings(3, since);
     for command in [plain, before, expired] {
         assert_eq!(world.one(command), Rejection::NotExported.into());
@@ -146,7 +147,7 @@ fn only_the_recorded_override_prunes_what_an_export_needs() {
     let record = world.of_kind("admin").pop().unwrap();
     assert_eq!([&record["action"], &record["name"]], ["retention_override", "The SIEM is gone"]);
     assert_eq!(record["fields"][0][2], "siem");
-    assert_eq!(world.state.slowest_export().unwrap().position.oldest_needed, 3);
+    assert_eq!(world.state.destinations.slowest_export().unwrap().position.oldest_needed, 3);
 }
 
 #[test]

@@ -35,14 +35,14 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 fn an_eviction_extends_the_catalog_and_prunes_nothing() {
     let mut world = evicted();
     assert_eq!(world.of_kind("prune")[0]["actor"], "tollbook archive");
-    assert_eq!(world.state.pruned(), None);
-    assert_eq!(world.state.local_boundary(), Some(&boundary(2)));
+    assert_eq!(world.state.log.pruned(), None);
+    assert_eq!(world.state.log.local_boundary(), Some(&boundary(2)));
     for stale in [evict(None, 3), evict(Some(2), 2), evict(Some(2), 200)] {
         assert_eq!(world.one(stale), CommandResult::Stale);
     }
     world.one(evict(Some(2), 4));
     world.one(Command::PruneBefore { actor: "root".into(), pruned: boundary(3), since: Micros(0) });
-    assert_eq!(world.state.pruned(), Some(&boundary(3)));
-    assert_eq!(world.state.local_boundary(), Some(&boundary(4)));
+    assert_eq!(world.state.log.pruned(), Some(&boundary(3)));
+    assert_eq!(world.state.log.local_boundary(), Some(&boundary(4)));
     assert_eq!(State::load(world.state.stored()).unwrap(), world.state);
 }

@@ -28,18 +28,18 @@ fn a_day_has_one_key_and_its_erasure_is_permanent() {
     let records = world.records().len();
     assert_eq!(world.one(key_put(GRANT, 77)), put(true));
     assert_eq!(world.one(key_put(GRANT, 78)), put(false), "the first one stays");
-    assert_eq!(world.state.day_key(&GRANT, DAY), Some(StoredDayKey::Plain(DayKey([77; 32]))));
+    assert_eq!(world.state.day_keys.get(&GRANT, DAY), Some(StoredDayKey::Plain(DayKey([77; 32]))));
     assert_eq!(world.records().len(), records, "a key is no news");
     let stranger = GrantId(*b"other0000000");
     assert_eq!(world.one(key_put(stranger, 1)), CommandResult::NotFound);
 
     let erased = world.one(erase());
     assert!(matches!(erased, CommandResult::Recorded { count: 1, .. }));
-    assert_eq!(world.state.day_key(&GRANT, DAY), None);
+    assert_eq!(world.state.day_keys.get(&GRANT, DAY), None);
     assert_eq!(world.one(erase()), CommandResult::NotFound);
-    assert!(world.state.has_had_day_key(&GRANT, DAY));
+    assert!(world.state.day_keys.has_had(&GRANT, DAY));
     assert_eq!(world.one(key_put(GRANT, 79)), put(false), "none follows");
-    assert_eq!(world.state.day_key(&GRANT, DAY), None);
+    assert_eq!(world.state.day_keys.get(&GRANT, DAY), None);
     let record = world.last();
     assert_eq!((&record["k"], &record["grant"]), (&json!("erase"), &json!("grant0000001")));
     assert_eq!(record["day"], json!(u64::from(DAY) * 24 * HOUR));
@@ -87,7 +87,7 @@ fn the_daily_census_covers_each_grant_with_new_records() {
     assert!(world.state.census_is_due());
     let told = world.one(Command::Census);
     assert!(matches!(told, CommandResult::Recorded { count: 1, .. }));
-    let gs = world.state.gs(&GRANT);
+    let gs = world.state.record_counts.gs(&GRANT);
     assert_eq!(world.last()["grants"], json!([["grant0000001", gs]]));
     assert!(!world.state.census_is_due());
     world.wait(24 * HOUR);
@@ -145,7 +145,7 @@ fn pruning_needs_a_checkpoint_and_only_moves_forward() {
     let record = world.last();
     assert_eq!((&record["k"], &record["before"]), (&json!("prune"), &json!(258)));
     assert_eq!(record["objects"], json!(tollbook_audit::hex(&objects)));
-    assert_eq!(world.state.pruned().map(|pruned| pruned.before), Some(258));
+    assert_eq!(world.state.log.pruned().map(|pruned| pruned.before), Some(258));
     assert_eq!(world.one(prune(257, &[1, 1])), CommandResult::NotFound);
     assert_eq!(State::load(world.rows.clone().into_iter()).unwrap(), world.state);
 }
@@ -170,5 +170,5 @@ fn tool_list_changes_and_audit_log_reads_are_recorded() {
     assert!(matches!(world.one(access("grant=x")), CommandResult::Recorded { .. }));
     assert_eq!(world.last()["query"], json!("grant=x"));
     assert!(matches!(world.one(access(&"x".repeat(9_999))), CommandResult::Rejected(_)));
-    assert_eq!(world.state.genesis().unwrap().origin, genesis().origin);
+    assert_eq!(world.state.cluster.genesis().unwrap().origin, genesis().origin);
 }

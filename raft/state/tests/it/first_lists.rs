@@ -66,8 +66,8 @@ fn instructions_that_appear_later_wait_and_are_no_tool() {
     let scope = ListScope::Instructions;
     world.run(vec![list(scope, &[]), list(scope, &[INSTRUCTIONS_NAME])]);
     let state = &world.state;
-    assert!(state.is_quarantined(state.tool(SERVER, INSTRUCTIONS_NAME).unwrap()));
+    assert!(state.is_quarantined(state.tools.get(SERVER, INSTRUCTIONS_NAME).unwrap()));
     assert_eq!(state.pin_for(SERVER, INSTRUCTIONS_NAME, &GRANT).0, ToolState::Unlisted);
-    assert_eq!(state.tools_of(SERVER).count(), 0);
-    assert!(state.inventory(SERVER).is_in_first_list(state.now()));
+    assert_eq!(state.tools.of_server(SERVER).count(), 0);
+    assert!(state.tools.inventory(SERVER).is_in_first_list(state.now()));
 }

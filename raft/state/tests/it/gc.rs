@@ -67,7 +67,7 @@ fn an_expired_counter_is_deleted_and_its_refund_is_still_recorded() {
     world.one(Command::Seal);
     assert_eq!(world.used(), 2, "the last microsecond is the window's");
     world.admit(2, vec![charge(0, 9)]);
-    assert_eq!(world.state.counters().count(), 1);
+    assert_eq!(world.state.counters.iter().count(), 1);
     assert_eq!(world.used(), 9);
     assert!(RECORDED(&world.one(outcome(early, Status::NotSent, true))));
     let refund = &world.last()["refunds"][0];
@@ -90,10 +90,10 @@ fn expired_counters_are_deleted_in_bounded_batches() {
     let (software, start, speaks) = (String::new(), 2, version);
     world.boot += 1;
     world.run(vec![Command::NodeStart { software, start, speaks }, Command::Version { version }]);
-    assert_eq!(world.state.counters().count(), past, "as it was until then");
+    assert_eq!(world.state.counters.iter().count(), past, "as it was until then");
     for left in [past - limits::FORGET_COUNTERS, 1, 0] {
         world.one(Command::Seal);
-        assert_eq!(world.state.counters().count(), left);
+        assert_eq!(world.state.counters.iter().count(), left);
     }
 }
 
@@ -106,7 +106,7 @@ fn a_grant_gets_a_final_census_before_its_deletion() {
     world.one(Command::Census);
     outlast(&mut world);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_none());
+    assert!(world.state.grants.get(&GRANT).is_none());
     let (census, admin) = (world.of_kind("census"), world.of_kind("admin"));
     let (last, removal) = (census.last().unwrap(), admin.last().unwrap());
     assert_eq!(census.len(), 2);
@@ -129,12 +129,12 @@ fn an_ended_grant_is_deleted_with_its_rows_after_the_retention_period() {
     world.one(revoke());
     outlast(&mut world);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_some(), "no census told of its last records");
+    assert!(world.state.grants.get(&GRANT).is_some(), "no census told of its last records");
     let refused = world.one(Command::Intent(intent(vec![allow(3, vec![])])));
     assert_eq!(refused, CommandResult::Unauthorised(Unauthorised::Revoked));
     world.one(Command::Census);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_none());
+    assert!(world.state.grants.get(&GRANT).is_none());
     let admin = world.of_kind("admin");
     let record = admin.last().unwrap();
     let told = ["action", "target", "name"].map(|field| record[field].as_str().unwrap());
@@ -146,7 +146,7 @@ fn an_ended_grant_is_deleted_with_its_rows_after_the_retention_period() {
     // A late outcome is rejected, because the grant's record counter is gone.
     let late = world.one(outcome(unknown, Status::Ok, false));
     assert_eq!(late, CommandResult::NotOpen);
-    assert_eq!(world.state.gs(&GRANT), 0);
+    assert_eq!(world.state.record_counts.gs(&GRANT), 0);
     let is_its = |row: &&Vec<u8>| row.windows(12).any(|part| part == GRANT.0);
     let left: Vec<u8> = world.rows.keys().filter(is_its).map(|key| key[0]).collect();
     assert_eq!(left, *b"d", "what opens records stays as long as they do");
@@ -165,10 +165,10 @@ fn an_expired_grant_is_deleted_unless_it_was_extended() {
     assert!(matches!(prolonged, CommandResult::Put { changed: true, .. }));
     outlast(&mut world);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_some());
+    assert!(world.state.grants.get(&GRANT).is_some());
     world.wait(60 * DAY);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_none());
+    assert!(world.state.grants.get(&GRANT).is_none());
     // The grant's label and server can be used again.
     let other = GrantPut { grant: GrantId(*b"grant0000002"), ..put(0, None) };
     let made = world.one(Command::GrantPut(other));
@@ -184,7 +184,7 @@ fn older_cluster_versions_do_not_delete_ended_grants() {
     outlast(&mut world);
     outlast(&mut world);
     world.one(Command::Seal);
-    assert!(world.state.grant(&GRANT).is_some());
+    assert!(world.state.grants.get(&GRANT).is_some());
     assert!(world.records().iter().all(|record| record["v"] == 1));
     let refused = world.one(round(2, 1, Handle([8; 16])));
     assert!(matches!(refused, CommandResult::Rejected(_)), "{refused:?}");
@@ -210,13 +210,13 @@ fn day_keys_are_deleted_when_their_records_are_pruned() {
     };
     assert_eq!(world.one(prune(records + 1)), CommandResult::NotFound);
     world.one(Command::Seal);
-    assert_eq!(world.state.plain_day_keys().count(), limits::FORGET_ROWS + 3);
+    assert_eq!(world.state.day_keys.iter_plain().count(), limits::FORGET_ROWS + 3);
     assert!(RECORDED(&world.one(prune(records))));
     assert_eq!(world.last()["k"], "prune");
     world.one(Command::Seal);
-    assert_eq!(world.state.plain_day_keys().count(), 3);
+    assert_eq!(world.state.day_keys.iter_plain().count(), 3);
     world.one(Command::Seal);
-    let left: Vec<u32> = world.state.days_with_keys(GRANT).collect();
+    let left: Vec<u32> = world.state.day_keys.days_with_keys(GRANT).collect();
     // Yesterday's key stays: a call that began before midnight can have a record after midnight.
     assert_eq!(left, [today - 1, today]);
     let again = State::load(world.rows.clone().into_iter()).unwrap();
@@ -331,7 +331,7 @@ fn grants_are_deleted_in_the_order_in_which_they_ended() {
     world.one(put(3, DAY));
     world.wait(limits::GRANT_KEEP_US + DAY + HOUR);
     world.one(Command::Seal);
-    let left: Vec<&str> = world.state.grants().map(|grant| &*grant.label).collect();
+    let left: Vec<&str> = world.state.grants.iter().map(|grant| &*grant.label).collect();
     assert_eq!(left, ["ci-bot", "g2"]);
 }
 
@@ -350,8 +350,8 @@ fn a_counter_is_retained_until_its_window_ends() {
     world.one(Command::CountersPut { actor, counters });
     world.wait(6 * DAY);
     world.one(Command::Seal);
-    assert_eq!(world.state.used(&month), 3);
+    assert_eq!(world.state.counters.used(&month), 3);
     world.wait(14 * HOUR);
     world.one(Command::Seal);
-    assert_eq!(world.state.counters().count(), 0);
+    assert_eq!(world.state.counters.iter().count(), 0);
 }

@@ -30,7 +30,7 @@ fn a_handle_belongs_to_one_grant_and_writes_no_record() {
     let other = GrantId(*b"other0000000");
     assert_eq!(world.one(put(other, 5, 1)), CommandResult::NotFound);
     for (grant, number, theirs) in [(GRANT, 1, true), (GRANT, 2, false), (other, 1, false)] {
-        assert_eq!(world.state.owns_handle(&grant, &handle(number)), theirs);
+        assert_eq!(world.state.tasks.owns_handle(&grant, &handle(number)), theirs);
     }
     let many = world.one(put(GRANT, 0, limits::HANDLES_PUT + 1));
     let rejected = |result| matches!(result, CommandResult::Rejected(Rejection::TooLarge { .. }));
@@ -47,7 +47,7 @@ fn the_oldest_handle_is_evicted_first_even_after_a_restart() {
         let puts = (from..from + limits::BATCH_COMMANDS).map(|at| put(GRANT, at * each, each));
         world.run(puts.collect());
     }
-    let is_known = |state: &State, number| state.owns_handle(&GRANT, &handle(number));
+    let is_known = |state: &State, number| state.tasks.owns_handle(&GRANT, &handle(number));
     assert!(is_known(&world.state, 0));
     world.state = State::load(world.rows.clone().into_iter()).unwrap();
     assert_eq!(world.one(put(GRANT, most, 2)), done(true));

@@ -34,7 +34,7 @@ fn an_evicted_caller_does_not_pass_for_a_new_one() {
         world.wait(1_000);
         world.accept(vec![put(caller)]);
     }
-    assert_eq!(world.state.state_holder(&key(1)), None);
+    assert_eq!(world.state.holders.holder_of(&key(1)), None);
     assert!(!world.state.remembers_callers_since(began));
     assert!(world.state.remembers_callers_since(world.state.now()));
 }
@@ -46,6 +46,6 @@ fn an_expired_caller_does_not_pass_for_a_new_one() {
     world.accept(vec![put(1)]);
     world.wait(limits::STATE_HOLDER_US);
     world.accept(vec![put(2)]);
-    assert_eq!(world.state.state_holder(&key(1)), None);
+    assert_eq!(world.state.holders.holder_of(&key(1)), None);
     assert!(!world.state.remembers_callers_since(began));
 }

@@ -51,7 +51,7 @@ fn a_session_keeps_its_first_directory_until_that_expires() {
     for (waited, bytes, stored) in [(0, 7, 7), (HOOK_CALL_US, 8, 7), (HOOK_WORKSPACE_US, 9, 9)] {
         world.wait(waited);
         world.one(Command::HookPut(key, workspace(bytes)));
-        assert_eq!(world.state.hook_fact(&key), workspace(stored).as_ref());
+        assert_eq!(world.state.hooks.fact(&key), workspace(stored).as_ref());
     }
 }
 
@@ -66,7 +66,7 @@ fn a_holder_at_its_limit_loses_only_its_own_oldest_fact_of_that_kind() {
         world.run(keys.iter().copied().map(await_call).collect());
     }
     let all = own.iter().chain([&foreign, &session]);
-    assert_eq!(Vec::from_iter(all.filter(|key| world.state.hook_fact(key).is_none())), [&own[0]]);
+    assert_eq!(Vec::from_iter(all.filter(|key| world.state.hooks.fact(key).is_none())), [&own[0]]);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_call_is_unreported_until_its_late_outcome() {
 #[test]
 fn only_a_hook_of_the_same_user_names_the_conversation_of_a_call() {
     let mut world = World::of_version(HOOKS);
-    let owner = world.state.holder_of(&GRANT).unwrap();
+    let owner = world.state.directory.holder_of(&GRANT).unwrap();
     for (id, holder, recorded) in [(1, OTHER, "own"), (2, owner, "from-hook")] {
         let context = CallContext {
             conversation: Some("own".into()),

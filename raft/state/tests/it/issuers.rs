@@ -78,7 +78,7 @@ fn workload_grant() -> GrantPut {
 fn trusting() -> (World, u64) {
     let mut world = World::of_version(IDENTITY);
     world.run(vec![Command::GrantPut(workload_grant()), put(settings(), 0)]);
-    let revision = world.state.issuer("ci").unwrap().revision;
+    let revision = world.state.issuers.get("ci").unwrap().revision;
     (world, revision)
 }
 
@@ -135,7 +135,7 @@ fn admission_needs_a_current_proof_of_the_grants_own_issuer() {
     world.run(vec![remove(), put(settings(), 0)]);
     let result = world.one(call(Some(proof(revision))));
     assert_eq!(result, refused(Unauthorised::Revoked));
-    let current = proof(world.state.issuer("ci").unwrap().revision);
+    let current = proof(world.state.issuers.get("ci").unwrap().revision);
     world.wait(2 * HOUR);
     assert_eq!(world.one(call(Some(current))), refused(Unauthorised::Expired));
 }
@@ -157,5 +157,5 @@ fn a_grant_changes_neither_from_a_token_to_an_issuer_nor_back() {
         let conflict = || CommandResult::Conflict { revision: 1 };
         assert_eq!(world.run(vec![rotate, put]), [conflict(), conflict()]);
     }
-    assert_eq!(world.state.grant(&GRANT).unwrap().issuer(), None);
+    assert_eq!(world.state.grants.get(&GRANT).unwrap().issuer(), None);
 }

@@ -41,7 +41,7 @@ fn a_join_token_assigns_the_next_node_id_and_is_recorded() {
     assert_eq!(made["action"], "join_token_put");
     assert_eq!((&made["target"], &record["actor"]), (&"bbbbbbbbbbbb".into(), &made["target"]));
     assert_eq!(made["after"], record["before"]);
-    let token = world.state.join_tokens().next().unwrap();
+    let token = world.state.join_tokens.iter().next().unwrap();
     let joined = token.joined.as_ref().unwrap();
     assert_eq!((joined.node, &*joined.name), (2, "n2"));
 }
@@ -86,7 +86,7 @@ fn each_rejected_join_has_a_specific_reason() {
     // Long after its expiry, the token is deleted.
     world.wait(limits::JOIN_TOKEN_KEEP_US);
     assert_eq!(refused(&ask(&mut world, 1, "n2")), JoinRefusal::Unknown);
-    assert_eq!(world.state.join_tokens().count(), 0);
+    assert_eq!(world.state.join_tokens.iter().count(), 0);
     // A used token also reveals its state only to a caller with the right hash.
     let mut world = self::world();
     ask(&mut world, 1, "n2");

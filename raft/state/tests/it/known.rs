@@ -107,7 +107,7 @@ fn with_keys() -> (World, SetHolder) {
 
 fn with_keys_at(version: u16) -> (World, SetHolder) {
     let mut world = World::of_version(version);
-    let ann = world.state.holder_of(&GRANT).unwrap();
+    let ann = world.state.directory.holder_of(&GRANT).unwrap();
     world.run([ann, SetHolder::Shared].map(|it| KnownCommand::KeyPut(it, KEY).into()).into());
     (world, ann)
 }
@@ -155,7 +155,7 @@ fn a_call_is_evaluated_again_if_its_value_was_removed_or_expired_meanwhile() {
             world.wait(HOUR);
         }
         assert_eq!(world.one(using(3, Some(ann))), CommandResult::Stale);
-        assert_eq!(world.state.sets_of(ann).count(), 0);
+        assert_eq!(world.state.known.sets_of(ann).count(), 0);
     }
 }
 
@@ -165,7 +165,7 @@ fn a_result_adds_only_to_its_user_under_the_active_policy_and_never_a_supplied_v
     let stale = vec![learn(SetHolder::Shared, DIGEST), learn(ann, PolicyDigest([9; 32]))];
     assert_eq!(world.run(stale), [CommandResult::Stale, CommandResult::Stale]);
     world.run(vec![using(1, None), learn(ann, DIGEST)]);
-    assert_eq!(world.state.sets_of(ann).count(), 0);
+    assert_eq!(world.state.known.sets_of(ann).count(), 0);
     let reset = KnownCommand::SuppliedReset { actor: "admin".into(), holder: ann };
     world.run(vec![reset.into(), learn(ann, DIGEST)]);
     assert_eq!(world.last()["action"], "set_add");
@@ -185,13 +185,13 @@ fn only_the_owner_confirms_and_only_with_the_proof_that_the_rule_asks_for() {
     ] {
         let (mut world, ann) = with_keys();
         world.one(asking(1, needed));
-        let request = world.state.requests().next().unwrap().id.clone();
+        let request = world.state.requests.iter().next().unwrap().id.clone();
         world.one(confirm(&request, user, proof, SetHolder::Shared));
         let result = world.one(confirm(&request, user, proof, ann));
         if let Some(failure) = failure {
             assert_eq!(result, CommandResult::NotDecided(failure));
         }
-        assert_eq!(world.state.sets_of(SetHolder::Shared).count(), 0);
+        assert_eq!(world.state.known.sets_of(SetHolder::Shared).count(), 0);
         assert_eq!(is_admitted(&world.one(asking(2, needed))), failure.is_none());
         assert_eq!(is_admitted(&world.one(using(3, Some(ann)))), failure.is_none());
     }
@@ -219,9 +219,12 @@ fn after_an_erasure_results_add_no_values_until_a_reset() {
     let SetHolder::User(user) = ann else { panic!("the grant has an owner") };
     world.run(vec![using(1, None)]);
     world.one(UserCommand::Erase { actor: "admin".into(), user, from: 0, to: 0 }.into());
-    assert!(world.state.holder_key(ann).is_none());
+    assert!(world.state.known.holder_key(ann).is_none());
     world.run(vec![KnownCommand::KeyPut(ann, KEY).into(), learn(ann, DIGEST)]);
-    assert_eq!((world.state.sets_of(ann).count(), world.state.supplied_percent(ann)), (0, 100));
+    assert_eq!(
+        (world.state.known.sets_of(ann).count(), world.state.known.supplied_percent(ann)),
+        (0, 100)
+    );
     let reset = KnownCommand::SuppliedReset { actor: "admin".into(), holder: ann };
     world.run(vec![reset.into(), learn(ann, DIGEST)]);
     assert_eq!(world.last()["action"], "set_add");

@@ -151,7 +151,7 @@ fn a_lock_ends_at_its_time_and_its_expiry_is_recorded() {
     world.wait(SECOND);
     assert!(!is_locked(&mut world, 2));
     assert_eq!(world.of_kind("admin").pop().unwrap()["action"], "lock_expire");
-    assert!(!world.state.has_locks());
+    assert!(!world.state.locks.any());
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn one_administrator_places_and_extends_a_lock_but_does_not_weaken_it() {
     assert!(matches!(shorter, CommandResult::Conflict { .. }));
     assert!(is_locked(&mut world, 1));
     world.one(break_glass());
-    assert_eq!(world.state.last_break_glass().unwrap().reason, "outage");
+    assert_eq!(world.state.changes.last_break_glass().unwrap().reason, "outage");
     assert!(!is_locked(&mut world, 2));
 }
 
@@ -195,7 +195,7 @@ fn a_change_that_only_narrows_a_grant_does_not_wait() {
         (put(end(8), None, "ann"), false),
         (put(end(7), Some("p"), "ann"), true),
     ] {
-        let expected = world.state.grant(&GRANT).unwrap().revision;
+        let expected = world.state.grants.get(&GRANT).unwrap().revision;
         let result = world.one(Command::GrantPut(GrantPut { expected, ..put.clone() }));
         assert_eq!(matches!(result, CommandResult::Put { .. }), !waits, "{put:?}: {result:?}");
     }
@@ -262,7 +262,7 @@ fn payloads_of_denied_calls_stop_at_the_days_budget() {
 #[test]
 fn a_lock_and_its_removal_wake_only_the_streams_that_it_stops() {
     let mut world = World::of_version(LOCKS);
-    let user = world.state.grant_history(&GRANT).and_then(|history| history.user);
+    let user = world.state.directory.grant_history(&GRANT).and_then(|history| history.user);
     let all = LockTarget::default;
     for (target, wakes) in [
         (all(), true),

@@ -54,11 +54,11 @@ fn a_rotation_applies_only_to_the_active_key_at_its_epoch() {
     for from in 1..40 {
         assert_eq!(count_of(1, from, from + 1), 2);
     }
-    let changes = world.state.log_key_changes();
+    let changes = world.state.cluster.log_key_changes();
     assert_eq!(changes.len(), 32);
     assert_eq!(changes[31].log_key, key(40).verifier().to_string());
-    assert_eq!(world.state.log_key(), Some(&*changes[31].log_key));
+    assert_eq!(world.state.cluster.log_key(), Some(&*changes[31].log_key));
     assert_eq!(world.last()["action"], "log_key_rotate");
     let loaded = State::load(world.state.stored()).unwrap();
-    assert_eq!(loaded.log_key_changes(), changes);
+    assert_eq!(loaded.cluster.log_key_changes(), changes);
 }

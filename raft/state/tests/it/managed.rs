@@ -18,20 +18,20 @@ fn apply(world: &mut World, commands: &[Command]) -> Vec<String> {
 }
 
 fn marked(world: &World) -> Vec<&str> {
-    world.state.managed("").map(|(object, _)| object.as_str()).collect()
+    world.state.annotations.managed("").map(|(object, _)| object.as_str()).collect()
 }
 
 #[test]
 fn marks_survive_the_upgrade_and_an_apply_then_writes_only_its_own() {
     let mut world = World::of_version(RELEASE_1_1);
     assert_eq!(apply(&mut world, &[new_grant(1), new_grant(2)]), ["2"]);
-    world.one(revoke(world.state.grant_by_label("new-2").unwrap().id));
+    world.one(revoke(world.state.grants.by_label("new-2").unwrap().id));
     assert_eq!(marked(&world), ["grant/new-1", "grant/new-2"]);
 
     world.upgrade_to(RELEASE_1_2);
     assert_eq!(marked(&world), ["grant/new-1"]);
     assert_eq!(apply(&mut world, &[new_grant(3)]), ["$grant/new-3"]);
-    world.one(revoke(world.state.grant_by_label("new-1").unwrap().id));
+    world.one(revoke(world.state.grants.by_label("new-1").unwrap().id));
     assert_eq!(marked(&world), ["grant/new-3"]);
 }
 

@@ -119,7 +119,7 @@ fn a_mark_stays_until_it_expires_unless_its_call_provably_did_not_run() {
         assert_eq!(is_admitted(&mut world, 3, marking(&[1])), !stays, "{status:?}");
         world.wait(HOUR);
         assert!(is_admitted(&mut world, 4, marking(&[1])));
-        assert_eq!(world.state.marks().count(), 1);
+        assert_eq!(world.state.marks.iter().count(), 1);
     }
 }
 
@@ -131,7 +131,7 @@ fn a_repeat_within_a_call_or_a_batch_counts_and_a_denied_batch_leaves_nothing() 
     assert!(
         matches!(&result, CommandResult::Denied(all) if all[0] == ElementResult::NotRun(call(2)))
     );
-    assert_eq!(world.state.marks().count(), 0);
+    assert_eq!(world.state.marks.iter().count(), 0);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn the_rounds_of_one_call_do_not_repeat_each_other() {
 #[test]
 fn a_user_without_room_for_marks_is_denied() {
     let mut world = with_key();
-    let holder = world.state.holder_of(&GRANT).unwrap();
+    let holder = world.state.directory.holder_of(&GRANT).unwrap();
     let from =
         |first| restore(holder, first..limits::MARKS_PER_USER.min(first + limits::MARKS_PUT));
     let commands = Vec::from_iter((1..limits::MARKS_PER_USER).step_by(limits::MARKS_PUT).map(from));

@@ -372,21 +372,21 @@ impl Pair {
     fn compare(&self) {
         let (state, oracle) = (&self.world.state, &self.oracle);
         let open: BTreeSet<CallId> = oracle.open.iter().map(|open| open.call).collect();
-        assert_eq!(state.open_calls().map(|open| open.call).collect::<BTreeSet<_>>(), open);
+        assert_eq!(state.calls.iter_open().map(|open| open.call).collect::<BTreeSet<_>>(), open);
         for (id, grant) in &oracle.grants {
-            let stored = state.grant(id).unwrap();
+            let stored = state.grants.get(id).unwrap();
             assert_eq!(stored.token, TokenHash([grant.token; 32]));
             let former = grant.former.filter(|(_, until)| oracle.now < *until);
             let former = former.map(|(token, _)| TokenHash([token; 32]));
             assert_eq!(stored.former_at(Micros(oracle.now)), former);
-            let labelled = state.grant_by_label(&stored.label).map(|grant| grant.id);
+            let labelled = state.grants.by_label(&stored.label).map(|grant| grant.id);
             assert!(grant.revoked || labelled == Some(*id));
             let count = oracle.open.iter().filter(|open| open.grant == *id).count();
-            assert_eq!(state.open_count_of(id), count);
+            assert_eq!(state.calls.open_count_of(id), count);
             let written = oracle.written.iter().filter(|grant| *grant == id).count();
-            assert_eq!(state.gs(id), u64::try_from(written).unwrap());
+            assert_eq!(state.record_counts.gs(id), u64::try_from(written).unwrap());
         }
-        for (key, used) in state.counters() {
+        for (key, used) in state.counters.iter() {
             let account = match &key.account {
                 Account::Grant(id) => format!("grant {id:?}"),
                 Account::Policy(name) => format!("policy {name}"),
@@ -418,7 +418,7 @@ impl Pair {
         let digest = PolicyDigest([version + 1; 32]);
         let limits = table(version);
         let put = PolicyPut { name: name.clone(), ..policy_put(digest, limits.clone()) };
-        let revision = self.world.state.policy(&name).map_or(0, |policy| policy.revision);
+        let revision = self.world.state.policies.get(&name).map_or(0, |policy| policy.revision);
         self.check(Command::PolicyPut(put), |oracle| {
             let old = oracle.policies.insert(name, (digest, limits));
             let changed = old.is_none_or(|(old, _)| old != digest);

@@ -16,12 +16,12 @@ fn speaks(start: u64, speaks: u16) -> Command {
 #[test]
 fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     let mut world = World::hourly(9);
-    assert_eq!(world.state.starts(2), None);
+    assert_eq!(world.state.cluster.last_boot(2), None);
     let first = at(&mut world, 2, 7, node_start(5));
     assert!(matches!(first, CommandResult::Recorded { count: 1, .. }));
     let record = world.last();
     assert_eq!((&record["event"], &record["start"]), (&"start".into(), &5.into()));
-    assert_eq!(world.state.starts(2), Some((5, 7)));
+    assert_eq!(world.state.cluster.last_boot(2), Some((5, 7)));
     let open = world.admit(1, vec![charge(0, 1)]);
     let records = world.records().len();
     let known = CommandResult::StartRefused { start: 5, boot: 7 };
@@ -34,8 +34,8 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
         .map(|record| (record["event"].as_str().unwrap(), record["boot"].as_str().unwrap()))
         .collect();
     assert_eq!(told, [("refused", "0000000000000008"), ("refused", "0000000000000009")]);
-    assert!(world.state.open_call(&open).is_some(), "its calls go on");
-    assert_eq!(world.state.starts(2), Some((5, 7)));
+    assert!(world.state.calls.get_open(&open).is_some(), "its calls go on");
+    assert_eq!(world.state.cluster.last_boot(2), Some((5, 7)));
     // Repeating the same start writes no record.
     let again = at(&mut world, 2, 7, node_start(5));
     assert!(matches!(again, CommandResult::Recorded { count: 0, .. }));
@@ -43,11 +43,11 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
     for boot in 100..140 {
         at(&mut world, 2, boot, node_start(1));
     }
-    let start = world.state.started(2).unwrap();
+    let start = world.state.cluster.last_start(2).unwrap();
     assert_eq!(start.refused.len(), limits::BOOTS_PER_NODE);
     let next = at(&mut world, 2, 10, node_start(6));
     assert!(matches!(next, CommandResult::Recorded { count: 2, .. }), "and one call closed");
-    assert_eq!(world.state.starts(2), Some((6, 10)));
+    assert_eq!(world.state.cluster.last_boot(2), Some((6, 10)));
     assert_eq!(at(&mut world, 3, 7, node_start(0)), CommandResult::Rejected(Rejection::Start));
 }
 
@@ -60,11 +60,11 @@ fn start_records_of_non_members_are_evicted_at_the_limit() {
     for node in 10..10 + strangers {
         at(&mut world, node, 7, node_start(1));
     }
-    assert_eq!(world.state.starts(1), Some((3, 7)));
-    assert_eq!(world.state.starts(10), None, "the lowest id made room");
-    assert_eq!(world.state.starts(11), Some((1, 7)));
+    assert_eq!(world.state.cluster.last_boot(1), Some((3, 7)));
+    assert_eq!(world.state.cluster.last_boot(10), None, "the lowest id made room");
+    assert_eq!(world.state.cluster.last_boot(11), Some((1, 7)));
     world.membership(&members(&[2]));
-    assert_eq!(world.state.starts(1), None);
+    assert_eq!(world.state.cluster.last_boot(1), None);
     let all: Vec<u32> = (11..12 + strangers).collect();
     world.membership(&members(&all));
     at(&mut world, 10 + strangers, 7, node_start(1));
@@ -78,22 +78,22 @@ fn start_records_of_non_members_are_evicted_at_the_limit() {
 fn removed_members_are_remembered() {
     let mut world = World::hourly(9);
     world.membership(&members(&[1, 2, 3]));
-    assert!(![0, 1, 2, 3, 4].iter().any(|node| world.state.is_removed(*node)));
+    assert!(![0, 1, 2, 3, 4].iter().any(|node| world.state.cluster.is_removed(*node)));
     world.membership(&members(&[1, 3]));
-    assert!(world.state.is_removed(2));
-    assert!(!world.state.is_removed(4));
+    assert!(world.state.cluster.is_removed(2));
+    assert!(!world.state.cluster.is_removed(4));
     world.membership(&members(&[1, 2, 3]));
-    assert!(!world.state.is_removed(2), "what Raft says counts");
+    assert!(!world.state.cluster.is_removed(2), "what Raft says counts");
     let many = u32::try_from(limits::REMOVED).unwrap();
     for node in 10..10 + many {
         world.membership(&members(&[1, 3, node]));
     }
     world.membership(&members(&[1]));
     for node in [2, 3, 10, 11, 9 + many] {
-        assert!(world.state.is_removed(node), "{node}");
+        assert!(world.state.cluster.is_removed(node), "{node}");
     }
-    assert!(!world.state.is_removed(1), "a member stays one however low its id");
-    assert!(!world.state.is_removed(10 + many), "the next id is free");
+    assert!(!world.state.cluster.is_removed(1), "a member stays one however low its id");
+    assert!(!world.state.cluster.is_removed(10 + many), "the next id is free");
     let row = &world.rows[&b"k"[..]];
     assert!(row.len() < 4 * limits::REMOVED, "bounded");
 }
@@ -144,7 +144,7 @@ fn the_version_rises_when_all_members_support_it_and_never_falls() {
     let cluster = 2;
     let old = CommandResult::Rejected(Rejection::Speaks { cluster });
     assert_eq!(at(&mut world, 2, 8, speaks(2, 1)), old);
-    assert_eq!(world.state.starts(2), Some((1, 7)));
+    assert_eq!(world.state.cluster.last_boot(2), Some((1, 7)));
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
 fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
     let mut world = World::hourly(9);
     let first = crate::world::genesis().log_key;
-    assert_eq!(world.state.log_key(), Some(&*first));
+    assert_eq!(world.state.cluster.log_key(), Some(&*first));
     let change =
         |log_key: &str| Command::KeyChange { actor: "operator".into(), log_key: log_key.into() };
     let same = world.one(change(&first));
@@ -218,7 +218,7 @@ fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
     let record = world.last();
     assert_eq!((&record["k"], &record["epoch"]), (&"key".into(), &1.into()));
     assert_eq!((&record["former"], &record["log_key"]), (&first.into(), &"second".into()));
-    assert_eq!(world.state.log_key(), Some("second"));
+    assert_eq!(world.state.cluster.log_key(), Some("second"));
     assert_eq!(world.frames.last().unwrap().segment_offset, 0);
     world.one(change("third"));
     assert_eq!(world.last()["former"], "second");

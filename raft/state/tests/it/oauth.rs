@@ -190,8 +190,10 @@ fn the_idlest_sign_in_is_evicted_and_expired_ones_are_deleted() {
     for number in 1..=16 {
         world.run(vec![OAuthCommand::CodePut(code(number)).into(), redeem(number).into()]);
     }
-    assert_eq!(world.state.sign_ins().count(), limits::SIGN_INS_PER_GRANT);
-    assert!(world.state.sign_in(&id(0)).is_some() && world.state.sign_in(&id(1)).is_none());
+    assert_eq!(world.state.sign_ins.iter().count(), limits::SIGN_INS_PER_GRANT);
+    assert!(
+        world.state.sign_ins.get(&id(0)).is_some() && world.state.sign_ins.get(&id(1)).is_none()
+    );
     world.one(OAuthCommand::CodePut(code(17)).into());
     world.wait(60 * SECOND);
     assert_eq!(world.one(redeem(17).into()), CommandResult::NotFound);
@@ -225,7 +227,7 @@ fn one_node_has_the_lease_and_the_pauses_double_up_to_a_minute() {
         late,
         [CommandResult::Conflict { revision: 2 }, CommandResult::NotFound, CommandResult::NotFound]
     );
-    assert_eq!(world.state.lease(&TOKENS.id), None);
+    assert_eq!(world.state.connectors.lease(&TOKENS.id), None);
 }
 
 proptest! {
@@ -242,7 +244,7 @@ proptest! {
             let state = &world.state;
             prop_assert_eq!(&State::load(world.rows.clone().into_iter()).unwrap(), state);
             if state.sso_user("ann").is_none_or(|ann| ann.removed) {
-                prop_assert_eq!(state.sign_ins().count() + state.credentials().count(), 0);
+                prop_assert_eq!(state.sign_ins.iter().count() + state.credentials.iter().count(), 0);
             }
         }
     }

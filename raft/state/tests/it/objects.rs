@@ -32,8 +32,8 @@ fn a_change_made_on_an_old_revision_conflicts() {
     assert_eq!(world.one(Command::ServerPut(fresh)), none);
     let renamed = ServerPut { name: "talk".into(), expected: 1, ..server_put() };
     assert_eq!(world.one(Command::ServerPut(renamed)), put(2, true));
-    assert!(world.state.server_by_name("chat").is_none());
-    assert_eq!(world.state.server_by_name("talk").unwrap().id, SERVER);
+    assert!(world.state.servers.by_name("chat").is_none());
+    assert_eq!(world.state.servers.by_name("talk").unwrap().id, SERVER);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_command_that_changes_nothing_is_not_recorded() {
     assert_eq!(world.one(Command::GrantPut(same)), put(1, false));
     assert_eq!(world.one(Command::PolicyPut(policy_put(DIGEST, vec![]))), put(1, false));
     assert_eq!(world.records().len(), before);
-    assert_eq!(world.state.policy("p").unwrap().limits.len(), 1, "the first one's tables");
+    assert_eq!(world.state.policies.get("p").unwrap().limits.len(), 1, "the first one's tables");
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn each_change_is_recorded_with_actor_and_digests_that_chain() {
 fn revocation_is_final_and_safe_to_repeat() {
     let mut world = World::hourly(9);
     assert_eq!(world.one(revoke(GRANT)), put(2, true));
-    let at = world.state.grant(&GRANT).unwrap().revoked_at;
+    let at = world.state.grants.get(&GRANT).unwrap().revoked_at;
     assert_eq!(at, Some(Micros(world.clock)));
     assert_eq!(world.one(revoke(GRANT)), put(2, false));
-    assert_eq!(world.state.grant(&GRANT).unwrap().revoked_at, at);
+    assert_eq!(world.state.grants.get(&GRANT).unwrap().revoked_at, at);
     let revive = GrantPut { expected: 2, ..grant_put() };
     let conflict = CommandResult::Conflict { revision: 2 };
     assert_eq!(world.one(Command::GrantPut(revive)), conflict);
@@ -104,8 +104,8 @@ fn a_server_in_use_is_not_removed() {
     assert_eq!(world.one(remove(SERVER)), used);
     world.run(vec![revoke(GRANT), revoke(second)]);
     assert_eq!(world.one(remove(SERVER)), put(1, true));
-    assert!(world.state.server(&SERVER).is_none());
-    assert!(world.state.server_by_name("chat").is_none());
+    assert!(world.state.servers.get(&SERVER).is_none());
+    assert!(world.state.servers.by_name("chat").is_none());
     assert!(world.last().get("after").is_none());
     assert_eq!(world.one(remove(SERVER)), CommandResult::NotFound);
     assert_eq!(world.one(Command::ServerPut(server_put())), put(1, true));
@@ -128,7 +128,7 @@ fn a_policy_remembers_its_former_revisions_up_to_a_bound() {
         let result = world.one(Command::PolicyPut(policy_put(digest(n), vec![])));
         assert_eq!(result, put(u64::from(n), true));
     }
-    let policy = world.state.policy("p").unwrap();
+    let policy = world.state.policies.get("p").unwrap();
     assert_eq!((policy.revision, policy.digest), (80, digest(80)));
     assert_eq!(policy.past.len(), limits::POLICY_HISTORY);
     let newest = policy.past.last().unwrap();

@@ -28,7 +28,7 @@ fn a_call_that_may_have_reached_the_server_is_not_refunded() {
         assert_eq!(world.used(), 1, "{text}");
         assert_eq!(world.last()["status"], text);
         assert!(world.last().get("refunds").is_none());
-        assert_eq!(world.state.open_count(), 0);
+        assert_eq!(world.state.calls.open_count(), 0);
     }
 }
 
@@ -62,7 +62,7 @@ fn a_refund_goes_to_the_window_that_was_charged() {
     world.wait(HOUR);
     world.admit(2, vec![charge(0, 3)]);
     world.one(outcome(early, Status::NotSent, true));
-    let used: Vec<u64> = world.state.counters().map(|(_, used)| used).collect();
+    let used: Vec<u64> = world.state.counters.iter().map(|(_, used)| used).collect();
     assert_eq!(used, [0, 3]);
 }
 
@@ -72,7 +72,7 @@ fn a_refund_to_a_deleted_counter_has_no_effect() {
     let early = world.admit(1, vec![charge(0, 2)]);
     world.wait(3 * HOUR);
     world.admit(2, vec![charge(0, 1)]);
-    assert_eq!(world.state.counters().count(), 1, "the old counter is pruned");
+    assert_eq!(world.state.counters.iter().count(), 1, "the old counter is pruned");
     assert!(RECORDED(&world.one(outcome(early, Status::NotSent, true))));
     assert!(world.last().get("refunds").is_none());
     assert_eq!(world.used(), 1);
@@ -150,8 +150,8 @@ fn settling_skips_a_call_admitted_exactly_at_the_cutoff() {
     let before = world.state.now();
     let settled = CommandResult::Settled { closed: 1, more: false };
     assert_eq!(world.one(Command::Settle { before }), settled);
-    assert!(world.state.open_call(&old).is_none());
-    assert!(world.state.open_call(&new).is_some());
+    assert!(world.state.calls.get_open(&old).is_none());
+    assert!(world.state.calls.get_open(&new).is_some());
 }
 
 #[test]
@@ -193,8 +193,8 @@ fn a_node_that_starts_again_closes_what_its_earlier_boots_left_open() {
     world.boot = 101;
     let result = world.one(node_start(1));
     assert!(matches!(result, CommandResult::Recorded { count: 2, .. }));
-    assert!(world.state.open_call(&left).is_none());
-    assert!(world.state.open_call(&others).is_some());
+    assert!(world.state.calls.get_open(&left).is_none());
+    assert!(world.state.calls.get_open(&others).is_some());
     let end = world.last();
     assert_eq!((&end["status"], &end["cause"]), (&"unknown".into(), &"node_start".into()));
     assert_eq!(world.of_kind("node")[0]["event"], "start");
@@ -202,7 +202,7 @@ fn a_node_that_starts_again_closes_what_its_earlier_boots_left_open() {
 
     let mine = world.admit(3, vec![]);
     world.one(node_start(1));
-    assert!(world.state.open_call(&mine).is_some(), "this boot's own calls go on");
+    assert!(world.state.calls.get_open(&mine).is_some(), "this boot's own calls go on");
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn office(version: u16) -> World {
         Command::IntentWith(anns.into(), vec![controls(), IntentField::Stack(stack.into())]),
         Command::IntentWith(bens.into(), vec![controls()]),
     ]);
-    assert_eq!(world.state.requests().count(), 2, "{results:?}");
+    assert_eq!(world.state.requests.iter().count(), 2, "{results:?}");
     world
 }
 
@@ -98,7 +98,7 @@ fn office(version: u16) -> World {
 fn void_after(world: &World, changes: Vec<Command>) -> [bool; 2] {
     let mut world = world.clone();
     world.accept(changes);
-    let status = |grant| world.state.requests_of(grant).next().unwrap().status;
+    let status = |grant| world.state.requests.of_grant(grant).next().unwrap().status;
     [GRANT, OTHER].map(|grant| status(grant) == ApprovalStatus::Void)
 }
 
@@ -150,7 +150,7 @@ fn each_change_voids_only_the_requests_that_depend_on_it() {
 #[test]
 fn a_change_of_an_approver_voids_only_the_requests_with_their_vote() {
     let mut world = office(RELEASE_1_2);
-    let approval = approve("bob", &world.state.requests_of(GRANT).next().unwrap().id);
+    let approval = approve("bob", &world.state.requests.of_grant(GRANT).next().unwrap().id);
     world.accept(vec![approval]);
     let remove = ToolCommand::RoleRemove { actor: "admin".into(), user: "bob".into() };
     for change in [remove.into(), rename("bob", "rob")] {

@@ -65,13 +65,13 @@ pub(crate) fn world_of(version: u16) -> World {
 }
 
 fn prefixes(world: &World) -> Vec<String> {
-    let parts = world.state.parts_of(world.state.grant(&GRANT).unwrap());
+    let parts = world.state.parts_of(world.state.grants.get(&GRANT).unwrap());
     parts.map(|(prefix, _)| prefix.into()).collect()
 }
 
 /// A call under the grant's current revision.
 fn call(world: &World, grant: GrantId, id: u8) -> Command {
-    let known = world.state.grant(&grant).unwrap();
+    let known = world.state.grants.get(&grant).unwrap();
     Command::Intent(Intent {
         grant,
         server: known.server,
@@ -177,7 +177,7 @@ fn a_deleted_part_is_still_found_while_its_calls_can_be_erased() {
         world.one(Command::Seal);
     }
     world.one(add(part(3, 3), "mail"));
-    assert_eq!(world.state.grant(&grant), None);
+    assert_eq!(world.state.grants.get(&grant), None);
     assert_eq!(Vec::from_iter(world.state.ids_under(GRANT)), [GRANT, grant, part(3, 3).id]);
 }
 
@@ -217,14 +217,14 @@ proptest! {
                 2 => rotate(GRANT, id),
                 _ => add(part(id, at), ["chat", "mail", "wiki"][usize::from(id % 3)]),
             });
-            let parts = Vec::from_iter(world.state.parts_of(world.state.grant(&GRANT).unwrap()));
+            let parts = Vec::from_iter(world.state.parts_of(world.state.grants.get(&GRANT).unwrap()));
             for (prefix, part) in &parts {
                 let same = parts.iter().filter(|it| it.0 == *prefix || it.1.server == part.server);
                 prop_assert_eq!(same.count(), 1);
             }
         }
         world.one(revoke(GRANT));
-        prop_assert!(world.state.grants().all(|grant| grant.revoked_at.is_some()));
+        prop_assert!(world.state.grants.iter().all(|grant| grant.revoked_at.is_some()));
         world.check_objects();
     }
 

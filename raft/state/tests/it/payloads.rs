@@ -120,7 +120,7 @@ fn a_payload_without_a_record_is_not_written() {
     let stale =
         Command::IntentWith(stale.into(), vec![IntentField::Payload(call(3), stored(b"x"))]);
     assert_eq!(writes(&mut world, vec![stale, answered(9, stored(b"x"))]), []);
-    assert_eq!(world.state.payload_file().unwrap().bytes, 3);
+    assert_eq!(world.state.log.payload_file().unwrap().bytes, 3);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn a_missing_payload_is_named_and_an_oversized_one_is_rejected() {
     assert!(matches!(oversized, CommandResult::Rejected(Rejection::TooLarge { .. })));
     world.one(answered(1, Captured::Missing(NotCaptured::TooLarge)));
     assert_eq!(world.last()["payload_missing"], "too_large");
-    assert_eq!(world.state.payload_file(), None);
+    assert_eq!(world.state.log.payload_file(), None);
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn proposal(id: &str, command: Command) -> Command {
 
 /// The objects whose change has voided the request.
 fn outdated_by(world: &World, id: &str) -> Vec<String> {
-    let request = world.state.change_requests().find(|it| it.id == id).unwrap();
+    let request = world.state.changes.iter().find(|it| it.id == id).unwrap();
     let changed = request.basis.clone().unwrap().changed;
     assert_eq!(request.status == ApprovalStatus::Void, !changed.is_empty());
     changed
@@ -120,7 +120,7 @@ fn a_plan_that_was_pending_during_the_upgrade_is_void_only_if_its_objects_change
         assert_eq!(stale.one(approval.clone()), outdated);
         assert_eq!(world.clone().run(vec![change, approval.clone()])[1], outdated);
         world.accept(vec![expire(), approval]);
-        assert_eq!(world.state.change_requests().next().unwrap().status, ApprovalStatus::Approved);
+        assert_eq!(world.state.changes.iter().next().unwrap().status, ApprovalStatus::Approved);
     }
 }
 
@@ -148,7 +148,7 @@ fn requests_to_attach_a_guardrail_add_up_and_void_a_replacement_of_its_list() {
         approve("root", "one"),
         approve("root", "two"),
     ]);
-    assert_eq!(world.state.guardrails()["p"], [on(1), on(2)].concat().into_iter().collect());
+    assert_eq!(world.state.teams.guardrails()["p"], [on(1), on(2)].concat().into_iter().collect());
     assert_eq!(outdated_by(&world, "list"), ["guardrails/p"]);
 }
 
@@ -215,6 +215,6 @@ fn a_sign_in_makes_no_plan_stale() {
         parts: vec![part(7, 1)],
     };
     world.accept(vec![OAuthCommand::CodePut(code).into(), redeem.into(), servers.into()]);
-    assert_eq!(world.state.grants().count(), 5);
+    assert_eq!(world.state.grants.iter().count(), 5);
     world.accept(plans);
 }

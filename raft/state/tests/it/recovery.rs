@@ -90,7 +90,7 @@ fn a_loss_takes_over_the_lock_that_was_placed_before_the_upgrade() {
     let early = LockTerms { reason: "other words".into(), ..terms() };
     world.accept(vec![LockCommand::Add { actor: "tollbook".into(), terms: early }.into()]);
     world.accept(vec![found(1, Some(terms()))]);
-    assert_eq!(world.state.losses()[0].lock, Some(LOCK));
+    assert_eq!(world.state.recovery.losses()[0].lock, Some(LOCK));
     assert_eq!(actions(&world), ["lock_add", "loss_found"]);
 }
 
@@ -108,11 +108,11 @@ fn a_lost_mark_denies_until_it_is_reset_or_would_have_expired() {
     world.accept(vec![KnownCommand::KeyPut(SetHolder::Marks, marks::KEY).into(), marks_lost()]);
     assert!(matches!(world.one(testing_lost_mark()), CommandResult::Denied(_)));
     assert_eq!(world.last()["reason"], "marks_lost");
-    assert_eq!(world.state.marks().count(), 0);
-    assert_eq!(world.state.lost_marks(Micros(START + HOUR - 1)).count(), 1);
-    assert_eq!(world.state.lost_marks(Micros(START + HOUR)).count(), 0);
+    assert_eq!(world.state.marks.iter().count(), 0);
+    assert_eq!(world.state.recovery.lost_marks(Micros(START + HOUR - 1)).count(), 1);
+    assert_eq!(world.state.recovery.lost_marks(Micros(START + HOUR)).count(), 0);
     world.accept(vec![reset()]);
-    assert_eq!(world.state.lost_marks(Micros(START)).count(), 0);
+    assert_eq!(world.state.recovery.lost_marks(Micros(START)).count(), 0);
     assert_eq!(world.one(reset()), CommandResult::NotFound);
 }
 
@@ -126,7 +126,7 @@ fn a_pending_ca_can_be_replaced_only_until_every_member_trusts_it() {
     world.accept(vec![ca(Trusted, 2), ca(Begun, 2)]);
     assert_eq!(world.one(ca(Begun, 3)), conflict);
     world.accept(vec![ca(Done, 2)]);
-    assert_eq!(world.state.pending_ca(), None);
+    assert_eq!(world.state.recovery.pending_ca(), None);
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {

@@ -28,7 +28,7 @@ fn revoke(expected: Option<u64>) -> Command {
 
 /// The first byte of the current token's hash, and of the former token's while that is valid.
 fn tokens(world: &World) -> (u8, Option<u8>) {
-    let grant = world.state.grant(&GRANT).unwrap();
+    let grant = world.state.grants.get(&GRANT).unwrap();
     let former = grant.former_at(world.state.now());
     (grant.token.0[0], former.map(|token| token.0[0]))
 }
@@ -97,13 +97,13 @@ fn no_two_grants_that_are_not_revoked_share_a_label() {
     let renamed = GrantPut { label: "main".into(), expected: 1, ..grant_put() };
     assert_eq!(world.one(Command::GrantPut(renamed)), put(2, true));
     assert_eq!(world.one(second("ci-bot", 1)), put(2, true));
-    assert_eq!(world.state.grant_by_label("ci-bot").unwrap().id, SECOND_GRANT);
-    assert!(world.state.grant_by_label("other").is_none());
+    assert_eq!(world.state.grants.by_label("ci-bot").unwrap().id, SECOND_GRANT);
+    assert!(world.state.grants.by_label("other").is_none());
     // Revoking a grant frees its label. An expired grant can be extended, so it keeps its label.
     world.one(revoke(None));
-    assert!(world.state.grant_by_label("main").is_none());
+    assert!(world.state.grants.by_label("main").is_none());
     assert_eq!(world.one(second("main", 2)), put(3, true));
-    assert_eq!(world.state.grant(&GRANT).unwrap().label, "main");
+    assert_eq!(world.state.grants.get(&GRANT).unwrap().label, "main");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_former_token_is_valid_until_its_overlap_ends() {
     let last = world.last();
     assert_eq!((&last["k"], &last["action"]), (&"admin".into(), &"grant_rotate".into()));
     assert_ne!(last["before"], last["after"]);
-    let grant = world.state.grant(&GRANT).unwrap();
+    let grant = world.state.grants.get(&GRANT).unwrap();
     assert_eq!(grant.former_at(Micros(until - 1)), Some(TokenHash([9; 32])));
     assert_eq!(grant.former_at(Micros(until)), None);
     world.wait(HOUR);
@@ -146,7 +146,7 @@ fn a_second_rotation_ends_the_older_token_and_revocation_ends_all() {
     assert_eq!(tokens(&world), (3, None), "no overlap");
     world.one(rotate(4, until, None));
     world.one(revoke(None));
-    assert!(world.state.grant(&GRANT).unwrap().former.is_none());
+    assert!(world.state.grants.get(&GRANT).unwrap().former.is_none());
     let conflict = CommandResult::Conflict { revision: 6 };
     assert_eq!(world.one(rotate(4, until, None)), conflict);
     assert_eq!(world.one(rotate(5, until, None)), conflict);

@@ -152,7 +152,7 @@ fn each_connection_report_is_a_record_with_its_user_and_no_sequence_number() {
         values(&records[1], "node label owner server_name host port count gs"),
         json!([1, "ci-bot", "ann", "chat", "example.com", 443, 2, null])
     );
-    assert_eq!(world.state.gs(&GRANT), 0);
+    assert_eq!(world.state.record_counts.gs(&GRANT), 0);
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn provisioned() -> World {
 
 impl World {
     pub(crate) fn provision(&mut self, number: u8, name: &str, is_active: bool) -> CommandResult {
-        let revision = self.state.scim_user(id(number)).map_or(0, |it| it.revision);
+        let revision = self.state.scim.user(id(number)).map_or(0, |it| it.revision);
         self.one(user(number, revision, name, is_active))
     }
 }
@@ -118,20 +118,20 @@ fn a_suspended_users_calls_are_denied_until_the_user_is_active_again() {
 fn no_rename_lifts_a_suspension() {
     let mut world = provisioned();
     world.provision(1, "deleted-ann", false);
-    assert!(world.state.is_suspended("ANN") && world.state.is_suspended("deleted-ann"));
+    assert!(world.state.scim.is_suspended("ANN") && world.state.scim.is_suspended("deleted-ann"));
     world.one(rename("ann", "anna"));
-    assert!(world.state.is_suspended("anna") && !world.state.is_suspended("ann"));
+    assert!(world.state.scim.is_suspended("anna") && !world.state.scim.is_suspended("ann"));
     assert_eq!(world.provision(2, "anna", true), TAKEN);
     world.provision(2, "ben", true);
     assert_eq!(world.provision(2, "anna", true), TAKEN);
     assert_eq!(world.one(rename("anna", "ben")), TAKEN);
     world.one(configure(false));
-    assert!(world.state.is_suspended("anna"));
+    assert!(world.state.scim.is_suspended("anna"));
     let off = CommandResult::Unauthorised(Unauthorised::Revoked);
     assert_eq!(world.provision(1, "deleted-ann", true), off);
     let actor = "admin".into();
     world.one(ScimCommand::Forget { actor, id: id(1) }.into());
-    assert!(!world.state.is_suspended("anna"));
+    assert!(!world.state.scim.is_suspended("anna"));
 }
 
 #[test]
@@ -147,11 +147,11 @@ fn only_the_same_account_gets_a_deleted_users_access_back() {
     let mut world = provisioned();
     world.one(ScimCommand::UserDelete(id(1)).into());
     assert_eq!(world.provision(2, "ann", true), TAKEN);
-    assert!(world.state.is_suspended("ann"));
+    assert!(world.state.scim.is_suspended("ann"));
     world.provision(11, "ann", true);
-    assert!(!world.state.is_suspended("ann"));
+    assert!(!world.state.scim.is_suspended("ann"));
     world.run(vec![ScimCommand::UserDelete(id(11)).into(), remove("ann")]);
-    assert_eq!(world.state.scim_users().count(), 0);
+    assert_eq!(world.state.scim.users().count(), 0);
     assert_ne!(world.provision(2, "ann", true), TAKEN);
     assert!(world.state.sso_user("ann").unwrap().removed);
 }
@@ -172,7 +172,7 @@ fn only_mapped_groups_count_and_a_change_is_applied_whole() {
     assert_eq!(world.state.groups_of("ann"), support);
 
     let mut restored = World::of_version(IDENTITY);
-    restored.run(world.state.scim_commands(true));
+    restored.run(world.state.scim.restore_commands(true));
     assert_eq!(restored.state.groups_of("ann"), support);
     world.one(configure(false));
     assert_eq!(world.state.groups_of("ann"), None);
@@ -195,7 +195,7 @@ fn a_change_waits_while_its_author_or_its_approver_is_suspended() {
         world.provision(number, name, true);
     }
     world.one(approve("bob", "c"));
-    assert_eq!(world.state.grants().count(), 2);
+    assert_eq!(world.state.grants.iter().count(), 2);
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn a_refusal_is_stored_until_a_write_for_the_same_user_succeeds() {
     world.run(vec![configure(true), user(1, 0, "Ann", true)]);
     world.run(vec![refusal(Some(id(1)), "Ann"), refusal(None, "Ben"), refusal(None, "ben")]);
     assert_eq!(world.state.scim_refusals().count(), 2);
-    assert!(world.state.has_scim_refusal("ann") && world.state.is_unprovisioned("ben"));
+    assert!(world.state.has_scim_refusal("ann") && world.state.scim.is_unprovisioned("ben"));
     world.provision(1, "Ann", true);
     assert!(!world.state.has_scim_refusal("ann") && world.state.has_scim_refusal("ben"));
     world.provision(2, "Ben", true);

@@ -87,7 +87,7 @@ fn a_diverged_state_produces_a_different_root_hash() {
         let mut rows = world.rows.clone();
         rows.retain(|key, _| key[0] != b'c');
         let mut other = State::load(rows.into_iter()).unwrap();
-        assert_eq!((world.used(), other.counters().count()), (4, 0));
+        assert_eq!((world.used(), other.counters.iter().count()), (4, 0));
         let root = |state: &mut State| {
             for commands in [
                 vec![Command::Intent(intent(vec![allow(2, vec![charge(0, 1)])]))],
@@ -174,6 +174,6 @@ fn a_change_of_membership_is_recorded_under_its_new_epoch() {
         serde_json::json!([[1, "voter", "n1+00000000+AAAA"], [2, "learner", "n2+00000000+AAAA"]])
     );
     assert_eq!(world.state.config_epoch(), 1);
-    assert_eq!(*world.state.members(), two);
+    assert_eq!(*world.state.cluster.members(), two);
     assert_eq!(world.frames.last().unwrap().segment_offset, 0, "it begins a segment");
 }

@@ -78,7 +78,7 @@ fn a_binding_is_a_recorded_change_of_its_grant() {
     let fields = record["fields"].as_array().unwrap();
     assert!(fields.contains(&json!(["networks", "", "10.0.0.0/8"])), "{record}");
     assert_eq!(world.one(bind(&[])), put(3, true));
-    assert_eq!(world.state.binding(&GRANT), None);
+    assert_eq!(world.state.senders.binding(&GRANT), None);
     assert_eq!(world.state.configuration_digest(), digest);
 }
 

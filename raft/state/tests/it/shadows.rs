@@ -73,9 +73,9 @@ fn a_shadow_needs_its_policy_and_ends_when_it_becomes_active() {
     let mut world = world();
     assert_eq!(world.one(put("missing")), CommandResult::NotFound);
     world.one(Command::PolicyPut(policy_put(PolicyDigest([2; 32]), Vec::new())));
-    assert!(world.state.shadow("p").is_some());
+    assert!(world.state.shadows.get("p").is_some());
     world.one(Command::PolicyPut(policy_put(SHADOW, Vec::new())));
-    assert!(world.state.shadow("p").is_none());
+    assert!(world.state.shadows.get("p").is_none());
     assert_eq!(world.last()["action"], "shadow_remove");
 }
 

@@ -46,7 +46,7 @@ fn see_as(
     version: &str,
     package: Option<u8>,
 ) -> CommandResult {
-    let revision = world.state.server(&SERVER).unwrap().revision;
+    let revision = world.state.servers.get(&SERVER).unwrap().revision;
     let report = report(revision, grant, version, package);
     world.one(Command::SoftwareSeen(report.into()))
 }
@@ -65,7 +65,7 @@ fn stdio() -> World {
 
 /// The current versions, oldest first, each as `REPORTED` or `REPORTED/PACKAGE`.
 fn current(world: &World) -> String {
-    let all = world.state.software_versions(&SERVER).iter();
+    let all = world.state.software.versions(&SERVER).iter();
     let all = all.filter(|it| it.is_current()).map(|it| {
         let package = it.software.package.as_ref();
         let package = package.map(|it| format!("/{}", it.sha256[0]));
@@ -81,12 +81,12 @@ fn recorded(world: &World) -> Vec<String> {
 }
 
 fn notices(world: &World) -> usize {
-    let all = world.state.software_versions(&SERVER).iter();
+    let all = world.state.software.versions(&SERVER).iter();
     all.filter(|it| it.notice.is_some()).count()
 }
 
 fn history(world: &World) -> SoftwareHistory {
-    world.state.software_histories().next().unwrap().clone()
+    world.state.software.histories().next().unwrap().clone()
 }
 
 fn upgraded() -> World {
@@ -251,7 +251,7 @@ fn a_history_is_restored_without_notifications_and_removed_with_its_server() {
         Command::GrantRevoke { actor: actor(), grant: GRANT, expected },
         Command::ServerRemove { actor: actor(), server: SERVER, expected },
     ]);
-    assert_eq!(world.state.software_histories().count(), 0);
+    assert_eq!(world.state.software.histories().count(), 0);
     let late = Command::SoftwareRestore(history(&upgraded()).into());
     assert_eq!(world.one(late), CommandResult::NotFound);
 }

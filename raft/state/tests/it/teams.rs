@@ -118,7 +118,10 @@ fn a_policy_stops_finding_former_marks_once_they_have_expired() {
     let mut world = World::of_version(RELEASE_1_2);
     world.accept(vec![restore_namespaces()]);
     for left in [2, 1, 0] {
-        assert_eq!(world.state.former_marks("p").map(|(_, all)| all.len()).sum::<usize>(), left);
+        assert_eq!(
+            world.state.teams.former_marks("p").map(|(_, all)| all.len()).sum::<usize>(),
+            left
+        );
         world.wait(HOUR);
         world.one(Command::Seal);
     }
@@ -142,7 +145,7 @@ fn two_teams(is_blue: bool) -> World {
     world.run(vec![team("red"), team("blue")]);
     if is_blue {
         world.one(move_to("blue", &[TeamObject::Server(SERVER), TeamObject::Policy("p".into())]));
-        assert_eq!(world.state.team_of_server(SERVER), Some("blue"));
+        assert_eq!(world.state.teams.team_of_server(SERVER), Some("blue"));
     }
     world
 }
@@ -173,7 +176,7 @@ fn a_team_creates_objects_only_in_its_namespace_and_then_owns_them() {
         assert_eq!(world.one(put(name)), TeamFault::Name.into(), "{name}");
     }
     assert!(matches!(world.one(put("red.new")), CommandResult::Put { changed: true, .. }));
-    assert_eq!(world.state.team_of_policy("red.new"), Some("red"));
+    assert_eq!(world.state.teams.team_of_policy("red.new"), Some("red"));
     let policy = Some("red.new".into());
     let foreign = Command::GrantPut(GrantPut { policy, expected: 1, ..grant_put() });
     assert!(matches!(world.one(foreign), CommandResult::Rejected(_)));
@@ -199,9 +202,9 @@ fn a_teams_server_needs_a_central_administrator() {
         let refused = CommandResult::NotDecided(ApprovalFailure::NotCentral);
         assert_eq!(world.one(approve(user, "a")), refused, "{user}");
     }
-    assert!(world.state.server(&server).is_none());
+    assert!(world.state.servers.get(&server).is_none());
     world.one(approve("root", "a"));
-    assert_eq!(world.state.team_of_server(server), Some("red"));
+    assert_eq!(world.state.teams.team_of_server(server), Some("red"));
 }
 
 #[test]

@@ -95,11 +95,11 @@ fn review(account: Account) -> Command {
 
 impl World {
     fn account(&self) -> Account {
-        self.state.account_of(self.state.grant(&GRANT).unwrap())
+        self.state.account_of(self.state.grants.get(&GRANT).unwrap())
     }
 
     fn seen(&self) -> u64 {
-        self.state.label_totals(&self.account(), self.state.now()).iter().map(|(_, sum)| sum).sum()
+        self.state.labels.totals(&self.account(), self.state.now()).iter().map(|(_, sum)| sum).sum()
     }
 }
 
@@ -225,7 +225,7 @@ fn an_unsent_call_refunds_only_its_own_label_count() {
     assert_eq!(world.seen(), 71);
     world.wait(25 * HOUR);
     world.one(Command::Seal);
-    assert_eq!(world.state.stored_sums().count(), 0);
+    assert_eq!(world.state.labels.stored().count(), 0);
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_grant_has_at_most_32_pending_requests_and_they_expire() {
     }
     world.wait(2 * HOUR);
     world.one(Command::Seal);
-    assert_eq!(world.state.requests().count(), 0);
+    assert_eq!(world.state.requests.iter().count(), 0);
 }
 
 /// Raft logs contain entries from older binaries, and nodes of two versions decode each other's

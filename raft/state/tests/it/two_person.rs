@@ -67,7 +67,7 @@ pub(crate) fn strict() -> World {
         assign(role("cat", StaffRole::Approver, &[])),
         propose("", ProposedChange::Setting("root".into(), TwoPersonMode::Everything)),
     ]);
-    assert_eq!(world.state.two_person(), TwoPersonMode::Everything);
+    assert_eq!(world.state.changes.two_person_mode(), TwoPersonMode::Everything);
     world
 }
 
@@ -167,9 +167,9 @@ fn one_approval_by_another_user_applies_a_set_once() {
     world.one(propose("a", set("root", None, &[new_grant(1), new_grant(2)])));
     assert_eq!(decide(&mut world, "ROOT", "a"), Err(ApprovalFailure::Author));
     assert_eq!(decide(&mut world, "eve", "a"), Err(ApprovalFailure::NoRole));
-    assert_eq!(world.state.grants().count(), 1);
+    assert_eq!(world.state.grants.iter().count(), 1);
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
-    assert_eq!(world.state.grants().count(), 3);
+    assert_eq!(world.state.grants.iter().count(), 3);
     assert_eq!(decide(&mut world, "cat", "a"), Err(ApprovalFailure::Outdated));
 }
 
@@ -184,9 +184,9 @@ fn admin_token_needs_two_different_approvers() {
     world.one(propose("a", set(&author, None, &[new_grant(1)])));
     assert_eq!(decide(&mut world, "root", "a"), Ok(()));
     assert_eq!(decide(&mut world, "Root", "a"), Err(ApprovalFailure::Twice));
-    assert_eq!(world.state.grants().count(), 1);
+    assert_eq!(world.state.grants.iter().count(), 1);
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
-    assert_eq!(world.state.grants().count(), 2);
+    assert_eq!(world.state.grants.iter().count(), 2);
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn of_two_plans_that_create_one_grant_the_second_is_void() {
     world.one(propose("b", set("cat", basis, &[new_grant(2)])));
     assert_eq!(decide(&mut world, "bob", "b"), Ok(()));
     assert_eq!(decide(&mut world, "bob", "a"), Err(ApprovalFailure::Outdated));
-    assert!(world.state.grant_by_label("new-1").is_none());
+    assert!(world.state.grants.by_label("new-1").is_none());
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn an_approved_action_can_be_done_once_within_a_day_by_its_author() {
     assert_eq!(decide(&mut world, "bob", "d"), Ok(()));
     world.wait(25 * HOUR);
     assert!(!action(&mut world, "e", "root"));
-    let mut all = world.state.change_requests();
+    let mut all = world.state.changes.iter();
     assert!(all.all(|one| one.status == ApprovalStatus::Waiting));
 }
 
@@ -273,7 +273,7 @@ fn a_pending_change_does_not_apply_to_the_next_holder_of_a_name() {
     }
     world.one(propose("a", set("root", None, &[rename("cat", "kim")])));
     assert_eq!(decide(&mut world, "bob", "a"), Ok(()));
-    let request = |id: &str| world.state.change_requests().find(|one| one.id == id);
+    let request = |id: &str| world.state.changes.iter().find(|one| one.id == id);
     let status = |id: &str| request(id).unwrap().status;
     assert_eq!(status("a"), ApprovalStatus::Approved);
     for (id, _) in pending {

@@ -45,7 +45,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 }
 
 fn plain_http(state: &State) -> Option<ReachOrigin> {
-    state.server(&SERVER).unwrap().upstream.plain_http()
+    state.servers.get(&SERVER).unwrap().upstream.plain_http()
 }
 
 pub(crate) fn capture(limit_bytes: u32) -> Command {

@@ -165,8 +165,8 @@ fn an_erasure_covers_deleted_grants_and_is_atomic() {
     world.run(grants.map(|id| day_keys::put(id, TODAY - 2..=TODAY, 7, false)).into());
     world.wait(limits::GRANT_KEEP_US + HOUR);
     hold(&mut world, "anna");
-    assert_eq!(world.state.grant(&GRANT), None);
-    let left = |world: &World| grants.map(|id| world.state.days_with_keys(id).count());
+    assert_eq!(world.state.grants.get(&GRANT), None);
+    let left = |world: &World| grants.map(|id| world.state.day_keys.days_with_keys(id).count());
     let user = id(&world, "anna");
     assert_eq!(world.one(erase(user, 0, TODAY)), Rejection::Held.into());
     assert_eq!(left(&world), [3, 3, 3]);
@@ -182,7 +182,7 @@ fn a_rename_from_before_the_upgrade_is_imported_and_holds_cover_all_until_then()
     assert_eq!(hold(&mut world, "anna"), [true; 3]);
     world.run(vec![import(id(&world, "anna")), UserCommand::ImportDone.into()]);
     assert_eq!(hold(&mut world, "anna"), [true, true, false]);
-    assert_eq!(world.state.users_ever_named("ann").len(), 2);
+    assert_eq!(world.state.directory.ever_named("ann").len(), 2);
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn an_sso_account_keeps_its_id_and_takes_no_other_users_name() {
     assert_eq!(world.sign_in("berg", 1), CommandResult::Stale);
     assert!(matches!(world.sign_in("berg", 1), CommandResult::Put { .. }));
     world.sign_in("dana", 2);
-    assert_eq!((id(&world, "berg"), world.state.ticket(&session.hash)), (dana, None));
+    assert_eq!((id(&world, "berg"), world.state.tickets.get(&session.hash)), (dana, None));
     assert_ne!(id(&world, "dana"), dana);
     world.remove_user("berg");
     world.one(allow("berg"));

@@ -104,15 +104,15 @@ fn names_match_only_by_simple_case_pairs() {
 fn an_upgrade_adds_up_quotas_and_label_counters_of_all_spellings() {
     let mut world = old_cluster();
     assert!(world.admits(GRANT, 1) && world.admits(OTHER, 2) && world.admits(OTHER, 3));
-    assert_eq!(world.state.counters().count(), 2);
+    assert_eq!(world.state.counters.iter().count(), 2);
     world.upgrade();
     let seen = |world: &World| {
         let account = world.state.account_named("ANN").unwrap();
         assert_eq!(account, Account::Owner("ann".into()));
-        world.state.label_totals(&account, world.state.now())[0].1
+        world.state.labels.totals(&account, world.state.now())[0].1
     };
     assert_eq!((world.used(), seen(&world)), (3, 3));
-    assert_eq!(world.state.stored_sums().count(), 1);
+    assert_eq!(world.state.labels.stored().count(), 1);
     assert!(!world.admits(GRANT, 4) && !world.admits(OTHER, 5));
     // A call that was open during the upgrade is refunded to the merged counter.
     world.one(outcome(call(3), Status::NotSent, true));
@@ -127,12 +127,12 @@ fn a_name_belongs_to_its_first_account_in_every_spelling() {
     assert_ne!(world.sign_in("Ann", 1), taken);
     assert_eq!(world.sign_in("ann", 2), taken);
     assert_ne!(world.sign_in("ANN", 1), taken);
-    assert_eq!(world.state.sso_users().count(), 1);
+    assert_eq!(world.state.sso_users.iter().count(), 1);
     world.store_key("aNN", 7);
     assert_eq!(world.key_of("ann"), Some(7));
     world.remove_user("anN");
-    assert!(world.state.is_revoked(&GRANT) && world.state.is_revoked(&OTHER));
-    assert_eq!(world.state.credentials().count(), 0);
+    assert!(world.state.grants.is_revoked(&GRANT) && world.state.grants.is_revoked(&OTHER));
+    assert_eq!(world.state.credentials.iter().count(), 0);
     let removed = CommandResult::Unauthorised(Unauthorised::Revoked);
     assert_eq!(world.sign_in("ann", 1), removed);
 }
@@ -168,7 +168,7 @@ fn two_accounts_from_before_keep_working_and_only_one_has_the_role() {
     world.remove_user("Ann");
     let allow = OAuthCommand::OwnerAllow { actor: "admin".into(), owner: "Ann".into() };
     world.one(allow.into());
-    assert!(!world.state.is_revoked(&GRANT) && world.state.is_revoked(&OTHER));
+    assert!(!world.state.grants.is_revoked(&GRANT) && world.state.grants.is_revoked(&OTHER));
     assert!(world.state.role_assignment_of("ann").is_some());
     assert!(world.state.name_collisions().is_empty());
 }
@@ -200,9 +200,9 @@ fn a_rename_moves_the_counters_of_every_window_and_no_others() {
         let mut world = World::of_version(version);
         let put = Command::CountersPut { actor: "admin".into(), counters: counters("ann") };
         world.accept(vec![put, rename("ann", "Zoe")]);
-        assert_eq!(world.state.counters().count(), 30);
+        assert_eq!(world.state.counters.iter().count(), 30);
         for counter in counters("zoe") {
-            assert_eq!(world.state.used(&counter.key), counter.used, "{counter:?}");
+            assert_eq!(world.state.counters.used(&counter.key), counter.used, "{counter:?}");
         }
     }
 }

@@ -70,12 +70,12 @@ impl World {
     }
 
     fn waiting_hashes(&self) -> Vec<u8> {
-        let tool = self.state.tool(SERVER, "t").unwrap();
-        self.state.waiting_of(tool).map(|one| one.hash[0]).collect()
+        let tool = self.state.tools.get(SERVER, "t").unwrap();
+        self.state.tools.waiting_of(tool).map(|one| one.hash[0]).collect()
     }
 
     fn accept_definition(&mut self, definition: u8) {
-        self.one(accept(self.state.inventory_hash(SERVER), definition));
+        self.one(accept(self.state.tools.inventory_hash(SERVER), definition));
     }
 }
 
@@ -117,7 +117,7 @@ fn each_caller_is_checked_against_the_definition_it_received() {
 fn a_change_at_a_shared_server_quarantines_all_until_the_gateway_lists_it() {
     let mut world = pinned();
     world.one(list(BOB, 2, false));
-    let looked_at = world.state.inventory_hash(SERVER);
+    let looked_at = world.state.tools.inventory_hash(SERVER);
     assert_eq!(world.held_to(), [None, None]);
     world.one(own_list(1));
     assert_eq!(world.held_to(), [Some(1), None]);
@@ -151,7 +151,7 @@ fn the_definitions_of_one_tool_are_bounded() {
         world.one(list(GrantId([hash; 12]), hash, true));
     }
     assert_eq!(world.waiting_hashes(), Vec::from_iter(24..40));
-    let variants = world.state.variants(SERVER, "t").unwrap();
+    let variants = world.state.tools.variants(SERVER, "t").unwrap();
     assert_eq!(variants.callers.len(), limits::TOOL_VARIANTS + 1);
     // Ann's definition was evicted, which must not unblock her calls.
     assert_eq!(world.held_to(), [None, Some(1)]);
@@ -173,8 +173,9 @@ fn a_restore_takes_over_all_definitions_and_their_callers() {
     let mut lost = pinned();
     lost.run(vec![list(ANN, 3, true), list(BOB, 2, true)]);
     lost.accept_definition(2);
-    let (inventory, tools) = (lost.state.inventory(SERVER), lost.state.tools_of(SERVER));
-    let variants = lost.state.variants(SERVER, "t").unwrap().clone();
+    let (inventory, tools) =
+        (lost.state.tools.inventory(SERVER), lost.state.tools.of_server(SERVER));
+    let variants = lost.state.tools.variants(SERVER, "t").unwrap().clone();
     let mut world = World::of_version(TOOL_VARIANTS);
     world.run(vec![
         ToolCommand::InventoryRestore(inventory, tools.cloned().collect()).into(),

@@ -114,7 +114,7 @@ fn values_are_reencrypted_before_their_data_key_is_removed() {
     let values = vec![renewed(1, 1, 2), renewed(2, 1, 2), renewed(3, 1, 1), renewed(9, 1, 2)];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
     let held = |world: &World| {
-        let all = world.state.credentials();
+        let all = world.state.credentials.iter();
         let of = |one: &tollbook_state::Credential| {
             (one.version, tollbook_state::sealed_by(&one.sealed), one.sealed.len())
         };
@@ -125,7 +125,7 @@ fn values_are_reencrypted_before_their_data_key_is_removed() {
     let values = vec![renewed(3, 1, 2)];
     world.one(Command::Vault(VaultCommand::Reseal { values }));
     assert!(matches!(world.one(forget()), CommandResult::Put { revision: 2, .. }));
-    assert_eq!(world.state.vault().unwrap().keys.len(), 1);
+    assert_eq!(world.state.credentials.vault().unwrap().keys.len(), 1);
 }
 
 #[test]
@@ -148,9 +148,9 @@ fn removing_a_user_removes_their_grants_and_credentials() {
     let CommandResult::Recorded { count: 5, .. } = world.one(remove) else {
         panic!("three grants, a credential, and the person");
     };
-    let live = world.state.grants().filter(|grant| grant.revoked_at.is_none());
+    let live = world.state.grants.iter().filter(|grant| grant.revoked_at.is_none());
     assert!(live.filter_map(|grant| grant.owner.as_deref()).all(|owner| owner == "bob"));
-    assert_eq!(world.state.credentials().count(), 1);
+    assert_eq!(world.state.credentials.iter().count(), 1);
 }
 
 #[test]

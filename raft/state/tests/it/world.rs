@@ -264,7 +264,7 @@ impl World {
 
     /// The total used amount of all counters.
     pub(crate) fn used(&self) -> u64 {
-        self.state.counters().map(|(_, used)| used).sum()
+        self.state.counters.iter().map(|(_, used)| used).sum()
     }
 
     /// Proposes one call, and expects it to be admitted.

@@ -23,7 +23,7 @@ static BEGUN: LazyLock<(State, Rows)> = LazyLock::new(|| {
     let place = BatchId { node: 1, boot: 1, sequence: 1 };
     let commands = begin();
     apply(&mut begun, 1, &encode_batch(&Batch { place, commands }));
-    assert!(begun.0.grants().next().is_some());
+    assert!(begun.0.grants.iter().next().is_some());
     begun
 });
 

@@ -41,20 +41,20 @@ impl Inventory {
     }
 
     fn of_state(state: &State) -> Self {
-        let server_name = |id: &ServerId| state.server(id).map(|server| &server.name);
-        let servers = state.servers().map(|server| ListedServer {
+        let server_name = |id: &ServerId| state.servers.get(id).map(|server| &server.name);
+        let servers = state.servers.iter().map(|server| ListedServer {
             id: uuid::Uuid::from_bytes(server.id.0).to_string(),
             name: server.name.clone(),
-            team: state.team_of_server(server.id).map(str::to_owned),
+            team: state.teams.team_of_server(server.id).map(str::to_owned),
             guardrails: state.guardrails_on(server.id).iter().map(|it| it.name.clone()).collect(),
         });
-        let policy = |name| json!({"name": name, "team": state.team_of_policy(name)});
-        let locks = state.locks(state.now()).map(|lock| {
+        let policy = |name| json!({"name": name, "team": state.teams.team_of_policy(name)});
+        let locks = state.locks.active(state.now()).map(|lock| {
             let server = lock.terms.target.server.as_ref().and_then(server_name);
             let expires = lock.terms.until.map(|end| end.0);
             json!({"id": lock.terms.id.to_string(), "server": server, "expires": expires})
         });
-        let guardrails = state.guardrails().into_iter().map(|(policy, scopes)| {
+        let guardrails = state.teams.guardrails().into_iter().map(|(policy, scopes)| {
             let servers = scopes.iter().filter_map(|scope| match scope {
                 GuardrailScope::Server(id) => server_name(id),
                 GuardrailScope::All | GuardrailScope::Team(_) => None,
@@ -63,11 +63,11 @@ impl Inventory {
         });
         Self {
             servers: servers.collect(),
-            policies: state.policies().map(|it| policy(&it.name)).collect(),
+            policies: state.policies.iter().map(|it| policy(&it.name)).collect(),
             locks: locks.collect(),
             guardrails: guardrails.collect(),
             access: access_of_state(state),
-            is_mode_everything: state.two_person() == TwoPersonMode::Everything,
+            is_mode_everything: state.changes.two_person_mode() == TwoPersonMode::Everything,
         }
     }
 
@@ -107,11 +107,11 @@ fn grant_entries<'a>(
 }
 
 fn access_of_state(state: &State) -> BTreeSet<String> {
-    let grants = state.grants_after("").filter(|grant| grant.has_token()).flat_map(|grant| {
-        let servers = state.parts_of(grant).filter_map(|(_, part)| state.server(&part.server));
+    let grants = state.grants.after_label("").filter(|grant| grant.has_token()).flat_map(|grant| {
+        let servers = state.parts_of(grant).filter_map(|(_, part)| state.servers.get(&part.server));
         grant_entries(&grant.label, grant.owner.as_deref(), servers.map(|it| &*it.name))
     });
-    grants.chain(state.staff().map(|role| format!("role {}", role.user))).collect()
+    grants.chain(state.roles.iter().map(|role| format!("role {}", role.user))).collect()
 }
 
 fn access_of_api(grants: &[Value], roles: &[Value]) -> BTreeSet<String> {
@@ -146,16 +146,17 @@ fn team_view_of_state(state: &State, team: &str) -> BTreeSet<String> {
     let view = state.team_view(team);
     let mut lines = BTreeSet::from([
         format!("configuration: {:x?}", view.configuration_digest()),
-        format!("sign-in: {:?}", view.sign_in_rules()),
+        format!("sign-in: {:?}", view.sso_rules.get()),
     ]);
     let is_shared = |whole: &Grant| !whole.is_of_sign_ins() && state.team_of_grant(whole).is_none();
-    let shared = view.grants().filter(|part| is_shared(state.token_holder(part)));
+    let shared = view.grants.iter().filter(|part| is_shared(state.token_holder(part)));
     lines.extend(shared.map(|grant| format!("{SHARED_GRANT}: {}", grant.label)));
     lines.extend(view.object_digests().map(|object| format!("{object:x?}")));
-    lines.extend(view.locks(state.now()).map(|lock| format!("{lock:?}")));
-    lines.extend(view.credentials().map(|it| format!("credential {} {}", it.name, it.version)));
-    lines.extend(view.change_requests().map(|it| format!("request {} {:?}", it.id, it.status)));
-    lines.extend(view.requests().map(|it| format!("request {} {:?}", it.id, it.status)));
+    lines.extend(view.locks.active(state.now()).map(|lock| format!("{lock:?}")));
+    lines
+        .extend(view.credentials.iter().map(|it| format!("credential {} {}", it.name, it.version)));
+    lines.extend(view.changes.iter().map(|it| format!("request {} {:?}", it.id, it.status)));
+    lines.extend(view.requests.iter().map(|it| format!("request {} {:?}", it.id, it.status)));
     lines
 }
 

@@ -41,8 +41,8 @@ impl Snapshot {
         let state = gateway.replica.copy();
         let mut stacks = BTreeMap::new();
         cluster.runtime.block_on(async {
-            for server in state.servers() {
-                for policy in state.policies() {
+            for server in state.servers.iter() {
+                for policy in state.policies.iter() {
                     let stack = gateway.policy_stack(server.id, &policy.name).await;
                     stacks.insert((server.id, policy.name.clone()), stack.unwrap());
                 }
@@ -102,17 +102,20 @@ impl Snapshot {
 fn usable_parts<'s>(state: &'s State, token: &str) -> Vec<&'s Grant> {
     let token = (token != WORKLOAD_TOKEN).then(|| Token::parse(token).unwrap());
     let now = state.now();
-    let sign_in = token.as_ref().and_then(|token| state.sign_in(&SignInId(token.id())));
+    let sign_in = token.as_ref().and_then(|token| state.sign_ins.get(&SignInId(token.id())));
     let under = sign_in.map(|it| SignedIn { id: it.id, rules: it.tokens[0].rules });
     let whole = match &token {
-        Some(token) => state.grant(&sign_in.map_or_else(|| GrantId(token.id()), |it| it.grant)),
-        None => state.issuer("work").and_then(|_| state.issuer_grant("work", "core.w")),
+        Some(token) => {
+            state.grants.get(&sign_in.map_or_else(|| GrantId(token.id()), |it| it.grant))
+        }
+        None => state.issuers.get("work").and_then(|_| state.issuer_grant("work", "core.w")),
     };
     let Some(whole) = whole.filter(|grant| !state.is_grant_suspended(&grant.id)) else {
         return Vec::new();
     };
     let is_elsewhere = |network: &String| network.starts_with("10.");
-    let is_bound = state.binding(&whole.id).is_some_and(|it| it.networks.iter().any(is_elsewhere));
+    let is_bound =
+        state.senders.binding(&whole.id).is_some_and(|it| it.networks.iter().any(is_elsewhere));
     let opens = |grant: &&Grant| {
         let is_active = grant.revoked_at.is_none() && grant.expires.is_none_or(|end| now < end);
         let has_token = token.as_ref().is_none_or(|token| {
@@ -174,7 +177,7 @@ impl PredictedCall<'_> {
     fn matches(&self, rule: &Deferred) -> bool {
         let state = self.state;
         let account = self.grant.map(|grant| state.account_of(grant));
-        let totals = account.map(|it| state.label_totals(&it, state.now())).unwrap_or_default();
+        let totals = account.map(|it| state.labels.totals(&it, state.now())).unwrap_or_default();
         let has_seen = |(label, least): &(String, u64)| {
             totals.iter().any(|(seen, bytes)| seen == label && bytes >= least)
         };
@@ -186,14 +189,19 @@ impl PredictedCall<'_> {
     }
 
     fn holder(&self) -> Option<SetHolder> {
-        self.state.holder_of(&self.grant?.id)
+        self.state.directory.holder_of(&self.grant?.id)
     }
 
     fn is_known(&self, set: &SetDefinition, value: &str) -> bool {
         let holder = if set.is_shared { Some(SetHolder::Shared) } else { self.holder() };
         let key = holder.and_then(|holder| self.gateway.value_keys().open(holder).unwrap());
         holder.zip(key).is_some_and(|(holder, key)| {
-            self.state.is_known(holder, &set.name, &key.hash(set.kind, value), self.state.now())
+            self.state.known.contains(
+                holder,
+                &set.name,
+                &key.hash(set.kind, value),
+                self.state.now(),
+            )
         })
     }
 
@@ -204,7 +212,7 @@ impl PredictedCall<'_> {
         let hashes = test.marks.hashed_texts().map(|it| value_hash(key.hashing_key(), MARK, &it));
         let hashes = Vec::from_iter(hashes);
         let holder = self.holder();
-        self.state.marks().any(|mark| {
+        self.state.marks.iter().any(|mark| {
             hashes.contains(&mark.hash.0)
                 && self.state.now() < mark.until
                 && (!test.is_own || Some(mark.holder) == holder)
@@ -212,7 +220,7 @@ impl PredictedCall<'_> {
     }
 
     fn is_refused(&self, text: &str) -> bool {
-        let check = self.state.external_check("dlp");
+        let check = self.state.checks.get("dlp");
         check.is_none_or(|check| !check.settings.is_record_only && is_refused_by_check(text))
     }
 

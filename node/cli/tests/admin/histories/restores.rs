@@ -174,7 +174,8 @@ impl ArchivedHistory {
                 rows.retain(|key, _| !PROGRESS_ROWS.contains(&key[0]));
                 rows
             });
-            (ours == theirs && loaded.sealed_days().eq(state.sealed_days())).then_some(state)
+            (ours == theirs && loaded.day_keys.sealed_days().eq(state.day_keys.sealed_days()))
+                .then_some(state)
         });
         assert_no_secret_is_write_once(&archive, &state);
 
@@ -308,7 +309,7 @@ fn archived_rows(state: &State) -> StoredRows {
 
 fn assert_no_secret_is_write_once(archive: &Path, state: &State) {
     let mut secrets = vec![PLANTED.as_bytes().to_vec()];
-    secrets.extend(state.credentials().map(|credential| credential.sealed.clone()));
+    secrets.extend(state.credentials.iter().map(|credential| credential.sealed.clone()));
     let rows = state.row_ids().zip(state.stored());
     secrets.extend(rows.filter(|(id, _)| id.place() == ArchivePlace::Secret).map(|(_, row)| row.1));
     let content = |folder: &str| -> Vec<u8> {

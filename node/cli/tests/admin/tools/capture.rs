@@ -278,9 +278,9 @@ fn no_payload_is_in_any_byte_that_is_written_and_erasure_leaves_no_key() {
 
 fn sealed_keys(state: &State) -> Vec<[u8; 32]> {
     let mut keys = Vec::new();
-    for grant in state.grants() {
-        for day in state.days_with_keys(grant.id) {
-            let Some(StoredDayKey::Sealed(sealed)) = state.day_key(&grant.id, day) else {
+    for grant in state.grants.iter() {
+        for day in state.day_keys.days_with_keys(grant.id) {
+            let Some(StoredDayKey::Sealed(sealed)) = state.day_keys.get(&grant.id, day) else {
                 panic!("the key is not sealed");
             };
             keys.push(sealed.bytes);

@@ -89,7 +89,7 @@ fn verifying_a_backup_checks_its_day_keys_and_leaves_them_on_disk() {
     let backup = fixture.home.path().join("backup");
     fixture.json(&format!("backup create {}", backup.display()));
     let state = open_backup(&backup, None).unwrap().state;
-    assert_eq!(state.day_key(&grant, DAY), Some(StoredDayKey::OnDisk));
+    assert_eq!(state.day_keys.get(&grant, DAY), Some(StoredDayKey::OnDisk));
 
     let whole = fs::read(backup.join("state")).unwrap();
     let in_last_key = whole.len() - 33;
@@ -229,7 +229,7 @@ fn erasing_a_users_period_is_one_request_and_a_shared_name_needs_the_id() {
     fixture.run(&format!("approval approve {request} {approver}"), 0);
     eventually(|| (fixture.records("erase").len() == 3).then_some(()));
     let state = backed_up(&fixture);
-    assert_eq!(Vec::from_iter(state.days_with_keys(grant)), [DAY - 1]);
-    let other = state.grant_by_label("other").unwrap().id;
-    assert_eq!(state.days_with_keys(other).count(), 1);
+    assert_eq!(Vec::from_iter(state.day_keys.days_with_keys(grant)), [DAY - 1]);
+    let other = state.grants.by_label("other").unwrap().id;
+    assert_eq!(state.day_keys.days_with_keys(other).count(), 1);
 }

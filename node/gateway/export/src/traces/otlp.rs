@@ -39,10 +39,10 @@ impl SpanNames {
     pub fn of(state: &State, calls: &[TracedCall]) -> Self {
         let mut names = Self::default();
         for call in calls {
-            if let Some(grant) = state.grant(&call.grant) {
+            if let Some(grant) = state.grants.get(&call.grant) {
                 names.grants.entry(grant.id).or_insert_with(|| grant.label.clone());
             }
-            if let Some(server) = state.server(&call.server) {
+            if let Some(server) = state.servers.get(&call.server) {
                 names.servers.entry(server.id).or_insert_with(|| {
                     let target = server.upstream.url().and_then(|url| Target::parse(url).ok());
                     SpanServer {

@@ -47,7 +47,7 @@ pub(super) fn called_by_page(
 ) -> Result<Option<GrantPart>, Refusal> {
     let replica = &client.gateway.replica;
     let is_listed = prefixed.is_some_and(|(part, tool)| {
-        replica.read(|state| state.tool(part.grant.server, tool).is_some())
+        replica.read(|state| state.tools.get(part.grant.server, tool).is_some())
     });
     if is_listed && !client.capabilities().has_apps() {
         return Ok(None);

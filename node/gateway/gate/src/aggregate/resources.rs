@@ -179,7 +179,7 @@ pub(super) async fn owner_of_task(
     let task = Handle::of(task);
     let find = || {
         replica.read(|state| {
-            only(parts.iter().filter(|it| state.owns_handle(&it.grant.id, &task))).cloned()
+            only(parts.iter().filter(|it| state.tasks.owns_handle(&it.grant.id, &task))).cloned()
         })
     };
     if let Some(part) = find() {

@@ -213,8 +213,10 @@ async fn stored_session(
 ) -> Result<Option<OpenedSession>, Refusal> {
     let sessions = &client.gateway.sessions;
     let key = sessions.callers.key(grant.id, Some(&session.own));
-    let sealed =
-        client.gateway.replica.read(|state| state.state_holder(&key)?.0.sealed_session.clone());
+    let sealed = client
+        .gateway
+        .replica
+        .read(|state| state.holders.holder_of(&key)?.0.sealed_session.clone());
     let stored = sealed.and_then(|sealed| sessions.key.open(&sealed, grant.id, grant.server));
     let is_usable = |it: &Session| Some(it.hash()) != server.follows && !grant.is_served_here();
     let Some(stored) = stored.filter(is_usable) else {

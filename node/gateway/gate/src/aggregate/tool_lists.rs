@@ -39,7 +39,7 @@ pub struct ListStatus {
 
 /// The status of the list from which a grant's part is served.
 pub fn list_status(gateway: &Gateway, state: &State, part: &tollbook_state::Grant) -> ListStatus {
-    let revision = state.server(&part.server).map_or(0, |it| it.revision);
+    let revision = state.servers.get(&part.server).map_or(0, |it| it.revision);
     let known = gateway.sessions.catalog.known_to(part.server, revision, part.id);
     let age = |at| gateway.clock.moment().left(at);
     ListStatus {
@@ -218,7 +218,7 @@ pub(super) fn watch(
 async fn fetch(gateway: Arc<Gateway>, key: CatalogKey, terms: ToolPollOptions) {
     // Tools that the first list lacks are quarantined later, so that list must be the widest.
     let is_first =
-        gateway.replica.read(|state| state.inventory(key.server).first_list_ends.is_none());
+        gateway.replica.read(|state| state.tools.inventory(key.server).first_list_ends.is_none());
     if is_first && terms.caller.is_some() && terms.grant.is_own() {
         let _listed = tool_poll::survey(&gateway, key.server).await;
     }
@@ -274,7 +274,7 @@ pub(super) fn digest(gateway: &Gateway, parts: &[GrantPart], known: &[KnownList]
     let mut hasher = DefaultHasher::new();
     gateway.replica.read(|state| {
         for part in parts {
-            let policy = part.grant.policy.as_ref().and_then(|name| state.policy(name));
+            let policy = part.grant.policy.as_ref().and_then(|name| state.policies.get(name));
             (&part.prefix, part.grant.id, policy.map(|it| it.digest.0)).hash(&mut hasher);
             for guardrail in state.guardrails_on(part.grant.server) {
                 guardrail.digest.0.hash(&mut hasher);
@@ -282,7 +282,7 @@ pub(super) fn digest(gateway: &Gateway, parts: &[GrantPart], known: &[KnownList]
         }
         for (part, known) in parts.iter().zip(known) {
             let list = known.list.as_ref().map(|(list, _)| (list.hash, list.era == Era::Modern));
-            (list, state.inventory(part.grant.server).decisions).hash(&mut hasher);
+            (list, state.tools.inventory(part.grant.server).decisions).hash(&mut hasher);
         }
     });
     hasher.finish()

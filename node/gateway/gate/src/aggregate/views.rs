@@ -108,8 +108,8 @@ fn accepted<'l>(
     // A newer list than the cached one may have changed a tool.
     let shown = shown.filter(|(_, tool)| !state.pin_for(server, &tool.name, &grant).0.is_held());
     let accepted = shown.filter_map(|(position, listed)| {
-        let pinned = state.tool(server, &listed.name);
-        let former_text = match state.standing(server, pinned, Some(listed.pin)) {
+        let pinned = state.tools.get(server, &listed.name);
+        let former_text = match state.pin_state(server, pinned, Some(listed.pin)) {
             (ToolState::Accepted, _) => None,
             (ToolState::Reworded, accepted) => Some(accepted?.text.clone()?),
             (ToolState::New | ToolState::Changed | ToolState::Unlisted, _) => return None,

@@ -26,10 +26,10 @@ pub enum CheckedData<'a> {
 
 impl CheckCaller {
     pub(crate) fn of(state: &State, grant: &GrantId) -> Self {
-        let caller = state.grant(grant).map(|grant| Self {
+        let caller = state.grants.get(grant).map(|grant| Self {
             user: grant.owner.clone(),
             grant: state.token_holder(grant).label.clone(),
-            server: state.server(&grant.server).map(|it| it.name.clone()).unwrap_or_default(),
+            server: state.servers.get(&grant.server).map(|it| it.name.clone()).unwrap_or_default(),
         });
         caller.unwrap_or_default()
     }

@@ -23,7 +23,9 @@ impl Policies {
             let key = tokio::time::timeout(within, self.keys.obtain(SetHolder::Marks));
             let key = key.await.map_err(|_late| Refusal::PastAdmit)??;
             let lost = self.keys.replica.read(|state| {
-                Vec::from_iter(state.lost_marks(state.now()).map(|(name, _)| name.to_owned()))
+                Vec::from_iter(
+                    state.recovery.lost_marks(state.now()).map(|(name, _)| name.to_owned()),
+                )
             });
             for ruled in &mut decided.rulings {
                 ruled.hash_marks(&key);

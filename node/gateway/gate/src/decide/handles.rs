@@ -27,7 +27,7 @@ impl Policies {
         let handles: Vec<Handle> = calls.iter().flat_map(|call| call.handles()).collect();
         let all_theirs = || {
             self.keys.replica.read(|state| {
-                let is_theirs = |handle| state.owns_handle(&grant.id, handle);
+                let is_theirs = |handle| state.tasks.owns_handle(&grant.id, handle);
                 state.version() < HANDLES || handles.iter().all(is_theirs)
             })
         };

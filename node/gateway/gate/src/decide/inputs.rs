@@ -61,12 +61,13 @@ impl InputSources<'_> {
         let needed = policy.needed_inputs(&tool.name);
         let mut is_asserted = false;
         let (owner, all_groups, are_current) = replica.read(|state| {
-            let owner = state.grant(&grant.id).and_then(|it| it.owner.clone());
+            let owner = state.grants.get(&grant.id).and_then(|it| it.owner.clone());
             let member = if needed.groups { owner.as_deref() } else { None };
             let groups = state.groups_for_rules(member);
             // A sign-in by ID-JAG keeps no stored claims up to date, and maybe no groups.
             let sign_in = grant.sign_in();
-            let assertion = sign_in.and_then(|(under, _)| state.sign_in_assertion(&under.id));
+            let assertion =
+                sign_in.and_then(|(under, _)| state.senders.sign_in_assertion(&under.id));
             is_asserted = assertion.is_some();
             let is_provisioned = |owner| state.has_only_scim_groups(owner);
             let are_current = assertion.is_none_or(|it| it.has_groups)

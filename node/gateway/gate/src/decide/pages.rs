@@ -20,7 +20,7 @@ pub(crate) struct AppTool {
 /// The tools with a page in their accepted definition, at the grant's server.
 pub(crate) fn app_tools(replica: &Replica, grant: &Grant) -> Vec<AppTool> {
     let candidates = |state: &State| {
-        let all = state.tools_of(grant.server).filter_map(|tool| {
+        let all = state.tools.of_server(grant.server).filter_map(|tool| {
             let (pin, accepted) = state.pin_for(grant.server, &tool.name, &grant.id);
             let accepted = accepted?;
             if pin.is_held() {

@@ -313,8 +313,8 @@ impl Policies {
                 continue;
             }
             let origin = self.replica.read(|state| {
-                let origin = state.task_origin(grant.id, *call.handles().first()?)?;
-                Some((origin.clone(), state.task_policy(&origin.policy).map(str::to_owned)))
+                let origin = state.tasks.origin(grant.id, *call.handles().first()?)?;
+                Some((origin.clone(), state.tasks.policy_text(&origin.policy).map(str::to_owned)))
             });
             if let Some((origin, text)) = origin {
                 let policy =
@@ -343,7 +343,7 @@ impl Policies {
         // A compilation failure has already been logged.
         drop(self.compile_all().await);
         self.replica.read(|state| {
-            let others = state.policies().filter(|policy| policy.name != name);
+            let others = state.policies.iter().filter(|policy| policy.name != name);
             let others: Vec<_> =
                 others.filter_map(|policy| self.compiled(&policy.digest)).collect();
             others.iter().flat_map(|policy| policy.labels()).map(str::to_owned).collect()
@@ -357,7 +357,7 @@ impl Policies {
         self.replica.read(|state| {
             let names =
                 |digest| self.compiled(digest).is_some_and(|it| it.checks().contains(check));
-            state.policies().filter(|it| names(&it.digest)).map(|it| it.name.clone()).collect()
+            state.policies.iter().filter(|it| names(&it.digest)).map(|it| it.name.clone()).collect()
         })
     }
 
@@ -373,7 +373,7 @@ impl Policies {
     /// Whether any active policy captures calls, regardless of the cluster's setting.
     pub(crate) fn any_captures(&self) -> bool {
         self.replica.read(|state| {
-            let mut compiled = state.policies().filter_map(|it| self.compiled(&it.digest));
+            let mut compiled = state.policies.iter().filter_map(|it| self.compiled(&it.digest));
             compiled.any(|policy| policy.captures())
         })
     }
@@ -424,7 +424,7 @@ impl Policies {
         for policy in &stored.guardrails {
             guardrails.push(Guardrail { name: policy.name.clone(), policy: compiled(policy)? });
         }
-        let former = state.former_marks(name).flat_map(|(mark, namespaces)| {
+        let former = state.teams.former_marks(name).flat_map(|(mark, namespaces)| {
             namespaces.keys().map(|it| FormerMark { name: mark.to_owned(), namespace: it.clone() })
         });
         let namespace = stored.namespace.map(str::to_owned);
@@ -437,9 +437,9 @@ impl Policies {
         grant: &Grant,
     ) -> Option<(StackLayer, Result<Arc<Policy>, UncompiledPolicy>)> {
         self.replica.read(|state| {
-            state.shadows().next()?;
+            state.shadows.iter().next()?;
             let (layer, shadow) =
-                state.evaluated_shadow(&state.stack(grant.server, grant.policy.as_deref()))?;
+                state.shadows.evaluated_for(&state.stack(grant.server, grant.policy.as_deref()))?;
             let compiled = self.compiled(&shadow.digest);
             Some((StackLayer(layer), compiled.ok_or_else(|| (shadow.digest, shadow.text.clone()))))
         })
@@ -448,7 +448,7 @@ impl Policies {
     /// Compiles all active policies that are not cached yet, so that the next call need not wait.
     pub(crate) async fn compile_all(&self) -> Result<(), Refusal> {
         let missing: Vec<_> = self.replica.read(|state| {
-            let policies = state.policies();
+            let policies = state.policies.iter();
             let missing = policies.filter(|policy| self.compiled(&policy.digest).is_none());
             missing.map(|policy| (policy.digest, policy.text.clone())).collect()
         });
@@ -488,10 +488,13 @@ impl Policies {
         let policy = Arc::new(checked.ok()?.ok().filter(|it| it.digest() == digest.0)?);
         self.any_learns.fetch_or(!policy.learned_kinds().is_empty(), Ordering::Release);
         let state = self.replica.copy();
-        let of_shadows = state.shadows().map(|shadow| shadow.digest);
-        let named = BTreeSet::from_iter(state.policies().map(|it| it.digest).chain(of_shadows));
+        let of_shadows = state.shadows.iter().map(|shadow| shadow.digest);
+        let named =
+            BTreeSet::from_iter(state.policies.iter().map(|it| it.digest).chain(of_shadows));
         let mut compiled = self.compiled.lock();
-        compiled.retain(|digest, _| named.contains(digest) || state.task_policy(digest).is_some());
+        compiled.retain(|digest, _| {
+            named.contains(digest) || state.tasks.policy_text(digest).is_some()
+        });
         compiled.insert(digest, Arc::clone(&policy));
         Some(policy)
     }

@@ -21,7 +21,7 @@ pub(super) fn question(
 ) -> Option<String> {
     ruled.controls.as_ref().filter(|it| !it.open.is_empty() && state.version() >= RELEASE_1_1)?;
     // An approver's decision on this very call stands.
-    let is_decided = state.requests_of(grant.id).any(|request| {
+    let is_decided = state.requests.of_grant(grant.id).any(|request| {
         matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
             && state.now() < request.until
             && !request.is_in_use()

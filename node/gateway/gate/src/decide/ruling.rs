@@ -102,7 +102,7 @@ fn decided_request(
     digest: impl FnOnce() -> Option<[u8; 32]>,
 ) -> Option<&ApprovalRequest> {
     let digest = LazyCell::new(digest);
-    state.requests_of(grant).find(|request| {
+    state.requests.of_grant(grant).find(|request| {
         matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)
             && now < request.until
             && !request.is_in_use()
@@ -269,7 +269,7 @@ impl CallDecision {
         matching.retain(|rule| {
             let limit = self.options().find(|it| it.rule == rule.rule).and_then(|it| it.limit);
             limit
-                .zip(state.grant(grant))
+                .zip(state.grants.get(grant))
                 .is_none_or(|(row, grant)| state.exceeds_limit(grant, &self.decision, row))
         });
         matching

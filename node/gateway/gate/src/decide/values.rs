@@ -36,7 +36,8 @@ pub fn learned_kinds(
     mut add_kinds_of: impl FnMut(&str, &mut BTreeSet<ValueKind>),
 ) -> BTreeSet<ValueKind> {
     let mut kinds = BTreeSet::new();
-    let holder = if state.version() >= KNOWN_VALUES { state.holder_of(grant) } else { None };
+    let holder =
+        if state.version() >= KNOWN_VALUES { state.directory.holder_of(grant) } else { None };
     let mut grants = holder.into_iter().flat_map(|it| state.grants_of_holder(it));
     let is_active = |grant: &&StoredGrant| grant.revoked_at.is_none();
     for name in
@@ -85,7 +86,7 @@ impl Policies {
         let replica = &self.keys.replica;
         let (holder, kinds) = replica.read(|state| {
             let kinds = learned_kinds(state, &grant.id, |name, kinds| {
-                let Some(stored) = state.policy(name) else {
+                let Some(stored) = state.policies.get(name) else {
                     return;
                 };
                 match self.compiled(&stored.digest) {
@@ -94,7 +95,7 @@ impl Policies {
                     None => {}
                 }
             });
-            (state.holder_of(&grant.id), kinds)
+            (state.directory.holder_of(&grant.id), kinds)
         });
         let Some(holder) = holder else {
             return Ok(());
@@ -116,7 +117,7 @@ impl Policies {
         let cost = SUPPLIED_COST_PER_BYTE.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX));
         let turn = self.costly.turn(grant.party, cost, within).await.ok_or(Refusal::Busy)?;
         let mut new = turn.run(|| key.supplied(&kinds, &values));
-        replica.read(|state| new.retain(|it| !state.is_supplied(holder, *it)));
+        replica.read(|state| new.retain(|it| !state.known.is_supplied(holder, *it)));
         let used: &mut ValueUse = decided.values.get_or_insert_default();
         used.supplied = Some((key.stored.id, new));
         Ok(())

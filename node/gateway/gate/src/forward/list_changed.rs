@@ -130,5 +130,5 @@ fn notice(exchange: &Exchange<'_>, method: &str) -> String {
 }
 
 fn decisions(gateway: &Gateway, grant: &Grant) -> u64 {
-    gateway.replica.read(|state| state.inventory(grant.server).decisions)
+    gateway.replica.read(|state| state.tools.inventory(grant.server).decisions)
 }

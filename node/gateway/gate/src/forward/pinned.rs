@@ -56,7 +56,7 @@ impl Exchange<'_> {
     }
 
     fn with_file(&self, response: &[u8], uri: &str, manifests: &[String]) -> Option<Vec<u8>> {
-        let inventory = self.gateway.replica.read(|state| state.inventory(self.grant.server));
+        let inventory = self.gateway.replica.read(|state| state.tools.inventory(self.grant.server));
         if inventory.on_change == OnChange::Note {
             return None;
         }

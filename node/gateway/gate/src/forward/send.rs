@@ -68,7 +68,7 @@ async fn sign(
         if grant.is_own() {
             return None;
         }
-        let stored = state.token_holder(state.grant(&grant.id)?);
+        let stored = state.token_holder(state.grants.get(&grant.id)?);
         let user = state.acting_user(stored).map(str::to_owned);
         Some((stored.label.clone(), user))
     });
@@ -118,7 +118,7 @@ pub(super) async fn send(
 
 /// The server's name, or its ID if it no longer exists.
 pub(super) fn server_name(gateway: &Gateway, grant: &Grant) -> String {
-    let name = gateway.replica.read(|state| Some(state.server(&grant.server)?.name.clone()));
+    let name = gateway.replica.read(|state| Some(state.servers.get(&grant.server)?.name.clone()));
     name.unwrap_or_else(|| Uuid::from_bytes(grant.server.0).to_string())
 }
 

@@ -33,8 +33,8 @@ struct Neighbour {
 impl Neighbour {
     /// The accepted tools of all servers.
     fn all(state: &State, own: ServerId) -> Vec<Self> {
-        let tools = state.servers().flat_map(|server| {
-            state.tools_of(server.id).filter_map(move |tool| {
+        let tools = state.servers.iter().flat_map(|server| {
+            state.tools.of_server(server.id).filter_map(move |tool| {
                 Some(Self {
                     name: tool.name.clone(),
                     hash: tool.accepted.as_ref()?.hash,
@@ -76,8 +76,8 @@ impl Examiner {
         Self {
             neighbours: Neighbour::all(state, server),
             by_key: HashMap::new(),
-            own_names: state.tools_of(server).map(|tool| tool.name.clone()).collect(),
-            takes_notes: state.takes_notes(),
+            own_names: state.tools.of_server(server).map(|tool| tool.name.clone()).collect(),
+            takes_notes: state.has_informational_findings(),
             notes_invalid: state.version() >= RELEASE_2_0,
             room: state.definition_limits(),
             schema_bytes: 0,

@@ -34,7 +34,8 @@ pub(crate) async fn instructions(
         if differ_by_caller {
             return None;
         }
-        let accepted = state.tool(server, INSTRUCTIONS_NAME)?.accepted.as_ref()?.text.as_ref()?;
+        let accepted =
+            state.tools.get(server, INSTRUCTIONS_NAME)?.accepted.as_ref()?.text.as_ref()?;
         edit::field(accepted, &["description"]).map(str::to_owned)
     })
 }
@@ -54,7 +55,7 @@ pub(crate) async fn skills<'e>(
     let texts = Vec::from_iter(skills.iter().map(|(_, text)| text));
     record(gateway, server, ListScope::Skills, &texts, is_last).await;
     gateway.replica.read(|state| {
-        if state.inventory(server).on_change == OnChange::Note {
+        if state.tools.inventory(server).on_change == OnChange::Note {
             return entries;
         }
         let accepted = skills.iter().filter(|(_, text)| is_accepted(state, server, text));
@@ -68,8 +69,8 @@ fn definition(name: &str, key: &str, json: &str) -> Option<ListedTool> {
 }
 
 fn is_accepted(state: &State, server: ServerId, text: &ListedTool) -> bool {
-    let stored = state.tool(server, &text.name);
-    state.standing(server, stored, Some((text.hash, text.shape))).0 == ToolState::Accepted
+    let stored = state.tools.get(server, &text.name);
+    state.pin_state(server, stored, Some((text.hash, text.shape))).0 == ToolState::Accepted
 }
 
 /// Stores the texts that are new. If that fails, they are not accepted, so no client gets them.
@@ -118,16 +119,18 @@ async fn record(
 /// Some servers put the time into their instructions. While one change waits for its review,
 /// further ones are not stored.
 fn is_news(state: &State, server: ServerId, text: &ListedTool) -> bool {
-    let Some(stored) = state.tool(server, &text.name) else {
+    let Some(stored) = state.tools.get(server, &text.name) else {
         return text.name.len() <= limits::TOOL_NAME_BYTES
-            && state.pins_of(server).count() < limits::TOOLS;
+            && state.tools.pins_of(server).count() < limits::TOOLS;
     };
-    if state.inventory(server).on_change == OnChange::Note {
+    if state.tools.inventory(server).on_change == OnChange::Note {
         let is_recent = |changed: u64| state.now().0.saturating_sub(changed) < NOTE_EVERY_US;
-        return !state.accepted_of(stored).any(|known| known.hash == text.hash)
+        return !state.tools.accepted_of(stored).any(|known| known.hash == text.hash)
             && !stored.changed.is_some_and(|changed| is_recent(changed.0));
     }
-    let awaits_review = state.awaited(stored).is_some_and(|it| !state.is_rejected(server, it.hash))
+    let awaits_review = state
+        .pending_definition(stored)
+        .is_some_and(|it| !state.annotations.is_rejected(server, it.hash))
         && !stored.is_review_over(state.now());
-    !awaits_review && !state.definitions_of(stored).any(|known| known.hash == text.hash)
+    !awaits_review && !state.tools.definitions_of(stored).any(|known| known.hash == text.hash)
 }

@@ -41,7 +41,7 @@ pub struct ValueKeys {
 impl ValueKeys {
     /// `None` if the holder has no key, and so no values.
     pub fn open(&self, holder: SetHolder) -> Result<Option<ValueKey>, ValueKeyError> {
-        let stored = self.replica.read(|state| state.holder_key(holder));
+        let stored = self.replica.read(|state| state.known.holder_key(holder));
         let open = |stored: HolderKey| {
             let secret =
                 self.secrets.secret(stored.sealed.generation).ok_or(ValueKeyError::Sealed)?;

@@ -91,8 +91,8 @@ impl FieldValues {
         let now = state.now();
         let room = state.room_in_set(key.holder, &set.name, set.max, ValueSource::Result(call));
         let new = self.values.iter().filter(|(_, hash, fingerprint)| {
-            !state.is_known(key.holder, &set.name, hash, now)
-                && !state.is_supplied(key.holder, *fingerprint)
+            !state.known.contains(key.holder, &set.name, hash, now)
+                && !state.known.is_supplied(key.holder, *fingerprint)
         });
         let (values, fingerprints): (Vec<_>, Vec<_>) =
             new.take(room.min(LEARNED_MAX)).map(|(value, _, it)| (&**value, *it)).unzip();
@@ -111,9 +111,9 @@ impl ValueKeys {
         call: CallId,
         response: TrustedResponse,
     ) -> Option<()> {
-        let (holder, owner) = self
-            .replica
-            .read(|state| Some((state.holder_of(&grant)?, state.grant(&grant)?.owner.clone())))?;
+        let (holder, owner) = self.replica.read(|state| {
+            Some((state.directory.holder_of(&grant)?, state.grants.get(&grant)?.owner.clone()))
+        })?;
         let key = self.open(holder).ok()??;
         let read = move || (response.fields(&key, owner.as_deref()), key);
         let (fields, key) = tokio::task::spawn_blocking(read).await.ok()?;

@@ -26,7 +26,11 @@ impl ValueKeys {
         });
         let open = |holder: Option<SetHolder>| holder.map_or(Ok(None), |holder| self.open(holder));
         Ok(SetLookup {
-            own: open(if own { self.replica.read(|state| state.holder_of(grant)) } else { None })?,
+            own: open(if own {
+                self.replica.read(|state| state.directory.holder_of(grant))
+            } else {
+                None
+            })?,
             shared: open(shared.then_some(SetHolder::Shared))?,
         })
     }
@@ -54,7 +58,7 @@ impl SetLookup {
         let find = |set: &SetDefinition, value: &str| {
             let key = if set.is_shared { &self.shared } else { &self.own }.as_ref()?;
             let hash = key.hash(set.kind, value);
-            let is_known = state.is_known(key.holder, &set.name, &hash, now.max(state.now()));
+            let is_known = state.known.contains(key.holder, &set.name, &hash, now.max(state.now()));
             is_known.then(|| (key.holder, set.name.as_str().into(), hash))
         };
         let unknown =

@@ -72,7 +72,7 @@ impl SsoEndpoint {
             RequestPath::Aggregate(_) | RequestPath::Hook(_) => ALL_SERVERS,
             RequestPath::Server(_) | RequestPath::Named => {
                 let name = last_segment(uri.path()).unwrap_or_default();
-                let server = gateway.replica.read(|state| Some(state.server_by_name(name)?.id.0));
+                let server = gateway.replica.read(|state| Some(state.servers.by_name(name)?.id.0));
                 // No server has the nil UUID, so an unauthenticated client cannot probe for names.
                 let path = format!("/mcp/{}", Uuid::from_bytes(server.unwrap_or_default()));
                 let mut parts = uri.clone().into_parts();

@@ -452,7 +452,7 @@ impl Ledger {
 
     async fn record_manifest(&self, grant: &Grant, listed: &Listed) -> Result<(), Refusal> {
         let is_known = self.replica.read(|state| {
-            let known = state.manifest(&grant.server) == Some(&listed.offered_hash);
+            let known = state.servers.manifest(&grant.server) == Some(&listed.offered_hash);
             known || state.version() < EVIDENCE
         });
         if is_known {

@@ -192,7 +192,7 @@ impl<'a> HeldCall<'a> {
     fn check_request(&self, state: &State, attempt: CallId, now: Micros) -> Result<bool, WaitEnd> {
         let (id, until) = &self.request;
         let grant = self.grant;
-        let Some(request) = state.request(id) else {
+        let Some(request) = state.requests.get(id) else {
             // A request is removed when its approval is used up, or after it has expired.
             return Err(if now < *until { WaitEnd::Duplicate } else { WaitEnd::Void });
         };

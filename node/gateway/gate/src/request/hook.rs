@@ -226,7 +226,7 @@ impl HookRequest<'_> {
     /// Claude Code names the conversation in its hooks, but not in its MCP calls.
     async fn announce_conversation(&self) -> Result<(), Refusal> {
         let context = self.call("{}")?.context().unwrap_or_default();
-        let holder = self.gateway.replica.read(|state| state.holder_of(&self.grant.id));
+        let holder = self.gateway.replica.read(|state| state.directory.holder_of(&self.grant.id));
         let (HookClient::ClaudeCode, Some(holder), Some(id), Some(conversation)) =
             (self.client, holder, context.tool_call, context.conversation)
         else {

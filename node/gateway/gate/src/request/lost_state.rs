@@ -33,7 +33,7 @@ pub(super) async fn check(gateway: &Gateway, grant: &Grant, call: &Call) -> Resu
     };
     let key = callers.key(grant.id, client_session(call));
     let local = callers.find(key);
-    let is_current = gateway.replica.read(|state| match state.state_holder(&key) {
+    let is_current = gateway.replica.read(|state| match state.holders.holder_of(&key) {
         Some((holder, written)) => {
             holder.id == id && state.now().0.saturating_sub(written.0) < RENEW_AFTER_US
         }
@@ -63,7 +63,7 @@ async fn store(
     let ended = call.merged.as_ref().and_then(|merged| merged.ended);
     let local = callers.find(key);
     let is_lost = gateway.replica.read(|state| {
-        let stored = state.state_holder(&key).map(|(holder, _)| holder.id);
+        let stored = state.holders.holder_of(&key).map(|(holder, _)| holder.id);
         match stored.or_else(|| Some(local?.id)) {
             Some(former) => former != id && Some(former) != ended,
             None => !callers.is_new(state, client_session(call)),

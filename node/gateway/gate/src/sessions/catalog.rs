@@ -393,7 +393,7 @@ impl Catalog {
         }
         let mut ages = BTreeMap::<&str, u64>::new();
         for ((server, revision), fetched) in oldest {
-            if let Some(server) = state.server(&server).filter(|it| it.revision == revision) {
+            if let Some(server) = state.servers.get(&server).filter(|it| it.revision == revision) {
                 ages.insert(&server.name, now.micros_since(fetched));
             }
         }
@@ -401,7 +401,7 @@ impl Catalog {
             scrape.count(&table::LIST_AGE, &[server], age / 1_000_000);
         }
         self.left_out.lock().retain(|(server, reason), count| {
-            let server = state.server(server);
+            let server = state.servers.get(server);
             server
                 .inspect(|it| scrape.count(&table::LISTS_LEFT_OUT, &[&it.name, reason], *count))
                 .is_some()

@@ -52,7 +52,7 @@ impl Handshakes {
         names.retain(|name| name.len() <= SOFTWARE_TEXT_BYTES);
         let mut blocked = self.blocked_extensions.lock();
         blocked.insert(server, names);
-        blocked.retain(|server, names| !names.is_empty() && state.server(server).is_some());
+        blocked.retain(|server, names| !names.is_empty() && state.servers.get(server).is_some());
     }
 
     /// What a server offers that clients do not get, as far as this node has asked it.

@@ -26,11 +26,11 @@ pub(super) async fn assign_role(
     let assign = context.replica.read(|state| {
         let old = state.role_assignment_of(APPROVER);
         let is_real_user = old.is_some_and(|old| old.token.is_usable());
-        if is_real_user || state.two_person() == TwoPersonMode::Everything {
+        if is_real_user || state.changes.two_person_mode() == TwoPersonMode::Everything {
             return Err(AdminApiError::NotDecided(ApprovalFailure::NoRole));
         }
-        let grant = state.grant(&request.grant);
-        let server = grant.and_then(|grant| state.server(&grant.server));
+        let grant = state.grants.get(&request.grant);
+        let server = grant.and_then(|grant| state.servers.get(&grant.server));
         let mut servers = state.role_servers(APPROVER).to_vec();
         servers.push(server.ok_or(AdminApiError::RequestUnknown)?.name.clone());
         let expires = after(request.until, ROLE_OUTLASTS_REQUEST);

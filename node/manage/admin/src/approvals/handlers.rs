@@ -75,7 +75,7 @@ pub(crate) async fn disclose(
     });
     let tested_paths = rules.iter().flat_map(|(text, rules)| tested_paths(text, rules)).collect();
     Ok(context.replica.whole().read(|state| {
-        let account = state.grant(&request.grant).map(|grant| state.account_of(grant));
+        let account = state.grants.get(&request.grant).map(|grant| state.account_of(grant));
         AskedCallInFull {
             request: shown(state, request),
             arguments: parts.next(),
@@ -108,7 +108,7 @@ fn rules_of<'s>(
     state: &'s ClusterState,
     request: &ApprovalRequest,
 ) -> Vec<(&'s RuleRow, &'s tollbook_state::Policy, Namespace<'s>)> {
-    let stack = state.grant(&request.grant).map(|grant| state.stack_of(grant));
+    let stack = state.grants.get(&request.grant).map(|grant| state.stack_of(grant));
     let stack = stack.filter(|it| it.own.is_some_and(|own| own.digest == request.policy));
     // A change of a guardrail voids the request, and may renumber the guardrails.
     let is_void = request.status == tollbook_state::ApprovalStatus::Void;
@@ -222,7 +222,7 @@ async fn commit_decision(
     request.approvers.push(user);
     request.status = tollbook_state::ApprovalStatus::Approved;
     Ok(context.replica.whole().read(|state| {
-        let request = state.request(&request.id).unwrap_or(&request);
+        let request = state.requests.get(&request.id).unwrap_or(&request);
         AskedCall {
             remembered: values.map(|values| values.result(state, request)),
             ..shown(state, request)
@@ -283,7 +283,8 @@ pub(crate) async fn find(
     id: &str,
 ) -> Result<ApprovalRequest, AdminApiError> {
     respond::catch_up(context).await?;
-    let request = context.replica.read(|state| state.request(&id.to_ascii_lowercase()).cloned());
+    let request =
+        context.replica.read(|state| state.requests.get(&id.to_ascii_lowercase()).cloned());
     request
         .filter(|request| respond::now(context) < request.until)
         .ok_or(AdminApiError::RequestUnknown)
@@ -292,15 +293,15 @@ pub(crate) async fn find(
 /// The proof with which the grant's owner can confirm a request. Without SSO there is at most
 /// the client's.
 pub(crate) fn owner_proof(state: &ClusterState, request: &ApprovalRequest) -> Option<OwnerProof> {
-    let has_owner = state.grant(&request.grant)?.owner.is_some();
-    let can_sign_in = has_owner && state.sign_in_rules().is_some();
+    let has_owner = state.grants.get(&request.grant)?.owner.is_some();
+    let can_sign_in = has_owner && state.sso_rules.get().is_some();
     request.options.owner.filter(|proof| can_sign_in || *proof == OwnerProof::Client)
 }
 
 pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCall {
-    let grant = state.grant(&request.grant);
+    let grant = state.grants.get(&request.grant);
     let rules = rules_of(state, request).into_iter();
-    let server = grant.and_then(|grant| state.server(&grant.server));
+    let server = grant.and_then(|grant| state.servers.get(&grant.server));
     AskedCall {
         id: request.id.clone(),
         status: state.status_now(request).name().to_owned(),
@@ -319,7 +320,7 @@ pub(crate) fn shown(state: &ClusterState, request: &ApprovalRequest) -> AskedCal
         change: None,
         digest: None,
         is_action: false,
-        team: server.and_then(|server| state.team_of_server(server.id)).map(str::to_owned),
+        team: server.and_then(|server| state.teams.team_of_server(server.id)).map(str::to_owned),
         needs_central: false,
         reason: None,
         owner_confirmation: owner_proof(state, request).map(|proof| proof.name().to_owned()),

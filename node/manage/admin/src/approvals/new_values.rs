@@ -44,7 +44,7 @@ pub(super) fn shown(
     for (set, normal) in values.iter().filter_map(|value| value.remember.as_ref()) {
         by_set.entry(set).or_default().insert(normal);
     }
-    let holder = state.holder_of(&request.grant);
+    let holder = state.directory.holder_of(&request.grant);
     let source = ValueSource::Approval(request.call);
     let show = |value: &NewValue| {
         let (remembered_as, note) = match &value.remember {
@@ -98,7 +98,7 @@ impl ValuesToRemember {
         } else if is_declined(request) {
             return Ok(nothing(DECLINED));
         }
-        let holder = context.replica.read(|state| state.holder_of(&request.grant));
+        let holder = context.replica.read(|state| state.directory.holder_of(&request.grant));
         let key = context
             .gateway
             .value_keys()
@@ -125,7 +125,7 @@ impl ValuesToRemember {
         for SealedValues { holder, set, values, .. } in &self.sealed {
             let known = values
                 .iter()
-                .filter(|(hash, _)| state.is_known(*holder, set, hash, state.now()))
+                .filter(|(hash, _)| state.known.contains(*holder, set, hash, state.now()))
                 .count();
             count += known;
             if known < values.len() {

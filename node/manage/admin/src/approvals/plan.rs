@@ -12,7 +12,9 @@ impl Planner<'_> {
             .as_ref()
             .and_then(|all| all.two_person)
             .map(TwoPersonMode::current);
-        if let Some(mode) = wanted.filter(|mode| is_due(*mode, self.state.two_person())) {
+        if let Some(mode) =
+            wanted.filter(|mode| is_due(*mode, self.state.changes.two_person_mode()))
+        {
             let change = ProposedChange::Setting(self.actor(), mode);
             self.push(ConsoleCommand::Propose(String::new(), change, ChangeKind::Change));
         }
@@ -20,7 +22,7 @@ impl Planner<'_> {
 
     /// Rejects files that would leave too few approvers for two-person approval.
     pub(crate) fn check_approvers(&mut self) {
-        let old = self.state.two_person();
+        let old = self.state.changes.two_person_mode();
         let wanted = self
             .wanted
             .settings

@@ -107,8 +107,8 @@ fn queue(
         |request| Some(request.shown(state)),
     );
     if let ListOrPage::Page(page) = &mut list {
-        let calls = state.requests().map(CallOrChange::Call);
-        let changes = state.change_requests().map(CallOrChange::Change);
+        let calls = state.requests.iter().map(CallOrChange::Call);
+        let changes = state.changes.iter().map(CallOrChange::Change);
         page.total = Some(calls.chain(changes).filter(is_listed).count());
     }
     Ok(list)
@@ -120,9 +120,9 @@ fn by_expiry<'s>(
     until: Micros,
     id: &str,
 ) -> impl Iterator<Item = CallOrChange<'s>> {
-    let mut calls = state.requests_after(until, id.to_owned()).map(CallOrChange::Call).peekable();
+    let mut calls = state.requests.after(until, id.to_owned()).map(CallOrChange::Call).peekable();
     let mut changes =
-        state.change_requests_after(until, id.to_owned()).map(CallOrChange::Change).peekable();
+        state.changes.after(until, id.to_owned()).map(CallOrChange::Change).peekable();
     iter::from_fn(move || {
         let call = calls.next_if(|call| changes.peek().is_none_or(|next| call.key() < next.key()));
         call.or_else(|| changes.next())

@@ -79,11 +79,11 @@ fn answer(context: &AdminContext, request: Option<String>) -> Result<Response, A
     let status = request.as_ref().map_or(StatusCode::OK, |_| StatusCode::ACCEPTED);
     let is_central = context.replica.team().is_none();
     let shown = context.replica.whole().read(|state| TwoPersonSetting {
-        setting: state.two_person(),
+        setting: state.changes.two_person_mode(),
         approvers: state.approvers().count(),
-        glass_broken: state.last_break_glass().map(|broken| times::time(broken.time)),
+        glass_broken: state.changes.last_break_glass().map(|broken| times::time(broken.time)),
         reason: if is_central {
-            state.last_break_glass().map(|broken| broken.reason.clone())
+            state.changes.last_break_glass().map(|broken| broken.reason.clone())
         } else {
             None
         },
@@ -99,7 +99,7 @@ pub(crate) fn is_id(id: &str) -> bool {
 fn find(context: &AdminContext, id: &str) -> Result<ChangeRequest, AdminApiError> {
     context
         .replica
-        .read(|state| state.change_requests().find(|one| one.id.eq_ignore_ascii_case(id)).cloned())
+        .read(|state| state.changes.iter().find(|one| one.id.eq_ignore_ascii_case(id)).cloned())
         .ok_or(AdminApiError::RequestUnknown)
 }
 
@@ -138,7 +138,8 @@ pub(crate) async fn show(
         }
     }
     if let ProposedChange::Access(access) = &request.change {
-        let policy = context.replica.read(|state| Some(state.policy(&access.policy)?.text.clone()));
+        let policy =
+            context.replica.read(|state| Some(state.policies.get(&access.policy)?.text.clone()));
         full.text = policy;
     }
     let commands = commands_of(&request);

@@ -152,7 +152,7 @@ async fn admit(
 fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
     let ids = filter.grants.iter().filter_map(|text| text.as_bytes().try_into().ok());
     let parts = ids.flat_map(|id| state.ids_under(GrantId(id)).skip(1));
-    let parts = parts.filter(|id| with_sso || state.grant(id).is_some_and(Grant::is_part));
+    let parts = parts.filter(|id| with_sso || state.grants.get(id).is_some_and(Grant::is_part));
     let parts: Vec<String> = parts.map(|id| id.0.map(char::from).iter().collect()).collect();
     filter.grants.extend(parts);
 }
@@ -162,7 +162,7 @@ fn add_parts(state: &ClusterState, filter: &mut CallFilter, with_sso: bool) {
 async fn open(context: &AdminContext, filter: &mut CallFilter) -> Result<CallLog, AdminApiError> {
     let size = context.replica.read(|state| state.head().map(Head::size));
     let ids = |view: &ClusterState| {
-        Vec::from_iter(view.servers().map(|it| uuid::Uuid::from_bytes(it.id.0).to_string()))
+        Vec::from_iter(view.servers.iter().map(|it| uuid::Uuid::from_bytes(it.id.0).to_string()))
     };
     filter.visible_servers = context.replica.team().map(|_| context.replica.read(ids));
     filter.until_index = [size, filter.until_index].into_iter().flatten().min();

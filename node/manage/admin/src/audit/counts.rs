@@ -88,9 +88,9 @@ pub(crate) async fn counts(
 
 /// Whether counted calls are a team's. A server's name may have been that of another team's server.
 pub(crate) fn is_in_view(view: &ClusterState, start: u64, key: &CountKey) -> bool {
-    view.server_by_name(&key.server).is_some_and(|server| {
+    view.servers.by_name(&key.server).is_some_and(|server| {
         match key.grant_id.as_bytes().try_into() {
-            Ok(id) => view.grant(&GrantId(id)).is_some(),
+            Ok(id) => view.grants.get(&GrantId(id)).is_some(),
             Err(_) => server.created.0 <= start,
         }
     })
@@ -117,15 +117,21 @@ impl<'s> GrantOwners<'s> {
     }
 
     fn of_grant(&self, id: GrantId) -> Option<CountedUser<'s>> {
-        match self.state.grant_history(&id) {
-            Some(history) => self.state.user(&history.user?).map(|it| (it.name(), Some(it.id))),
-            None => Some((self.state.grant(&id)?.owner.as_deref()?, None)),
+        match self.state.directory.grant_history(&id) {
+            Some(history) => {
+                self.state.directory.get(&history.user?).map(|it| (it.name(), Some(it.id)))
+            }
+            None => Some((self.state.grants.get(&id)?.owner.as_deref()?, None)),
         }
     }
 
     fn of_labels(&self) -> BTreeMap<&'s str, Option<CountedUser<'s>>> {
-        let identified = self.state.grant_histories().map(|it| (it.grant, &*it.label));
-        let others = self.state.grants().filter(|it| self.state.grant_history(&it.id).is_none());
+        let identified = self.state.directory.grant_histories().map(|it| (it.grant, &*it.label));
+        let others = self
+            .state
+            .grants
+            .iter()
+            .filter(|it| self.state.directory.grant_history(&it.id).is_none());
         let mut owners = BTreeMap::new();
         for (id, label) in identified.chain(others.map(|it| (it.id, &*it.label))) {
             let user = self.of_grant(id);

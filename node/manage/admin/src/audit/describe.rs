@@ -16,10 +16,10 @@ pub(crate) fn of_grant(state: &State, grant: GrantId, day: u32) -> PlanItem {
 }
 
 pub(crate) fn of_user(state: &State, user: UserId, period: &RangeInclusive<u32>) -> PlanItem {
-    let grants: Vec<_> = state.grants_of_user(user).collect();
+    let grants: Vec<_> = state.directory.grants_of_user(user).collect();
     let mut details = effects(state, &grants, period);
     details.extend(known_values_warning(state, user));
-    let names = state.user(&user).into_iter().flat_map(|it| it.all_names());
+    let names = state.directory.get(&user).into_iter().flat_map(|it| it.all_names());
     details.extend(names.rev().map(|name| format!("name: {name}")));
     details.extend(grants.iter().map(|id| format!("grant: {}", label(state, *id))));
     item(Remove, "day keys of user", &user.to_string(), details)
@@ -34,7 +34,7 @@ fn effects(state: &State, grants: &[GrantId], period: &RangeInclusive<u32>) -> V
 }
 
 fn label(state: &State, id: GrantId) -> String {
-    let label = state.grant(&id).map(|grant| &grant.label);
-    let label = label.or_else(|| Some(&state.grant_history(&id)?.label));
+    let label = state.grants.get(&id).map(|grant| &grant.label);
+    let label = label.or_else(|| Some(&state.directory.grant_history(&id)?.label));
     label.map_or_else(|| String::from_utf8_lossy(&id.0).into(), String::clone)
 }

@@ -42,7 +42,7 @@ pub(crate) fn plan(
         }
         (None, Some(name)) => {
             let user = only_user(state, name)?;
-            let keys = state.erasable(state.grants_of_user(user.id), &period);
+            let keys = state.erasable(state.directory.grants_of_user(user.id), &period);
             (Some(user.id), format!("user {} ({})", user.name(), user.id), keys)
         }
         _ => return Err(AdminApiError::Erasure("give either `grant` or `user`")),
@@ -113,18 +113,18 @@ pub(crate) fn period_text(period: &RangeInclusive<u32>) -> String {
 
 /// Every grant that has had this name or ID, and their parts.
 fn grants_named(state: &State, name: &str) -> impl Iterator<Item = GrantId> {
-    let present = state.grants().map(|grant| (grant.id, &grant.label));
-    let all = present.chain(state.grant_histories().map(|it| (it.grant, &it.label)));
+    let present = state.grants.iter().map(|grant| (grant.id, &grant.label));
+    let all = present.chain(state.directory.grant_histories().map(|it| (it.grant, &it.label)));
     let named = all.filter(|(_, label)| is_of_grant(label, name));
     let id = name.as_bytes().try_into().ok().map(GrantId);
     let ids = named.map(|(id, _)| id).chain(id);
-    let parts = state.grant_histories().filter(move |it| id.is_some() && it.parent == id);
+    let parts = state.directory.grant_histories().filter(move |it| id.is_some() && it.parent == id);
     ids.flat_map(|id| state.ids_under(id)).chain(parts.map(|part| part.grant))
 }
 
 /// Over a period, a grant's name may have passed from one user to another.
 fn check_one_user(state: &State, keys: &BTreeSet<(GrantId, u32)>) -> Result<(), AdminApiError> {
-    let users = keys.iter().map(|(id, _)| state.grant_history(id).and_then(|it| it.user));
+    let users = keys.iter().map(|(id, _)| state.directory.grant_history(id).and_then(|it| it.user));
     if users.collect::<BTreeSet<_>>().len() > 1 {
         return Err(AdminApiError::Erasure(
             "grants of several users have had this name in the period; give a grant's ID, or \
@@ -141,12 +141,12 @@ fn related_users_warning(
     id: UserId,
     period: &RangeInclusive<u32>,
 ) -> Option<String> {
-    let user = state.user(&id)?;
-    let by_name = user.all_names().flat_map(|name| state.users_ever_named(name));
-    let related = by_name.chain(state.users_with_account_of(user));
+    let user = state.directory.get(&id)?;
+    let by_name = user.all_names().flat_map(|name| state.directory.ever_named(name));
+    let related = by_name.chain(state.directory.with_account_of(user));
     let mut related: BTreeSet<_> = related.map(|other| other.id).collect();
     related.retain(|other| {
-        *other != id && !state.erasable(state.grants_of_user(*other), period).is_empty()
+        *other != id && !state.erasable(state.directory.grants_of_user(*other), period).is_empty()
     });
     let related: Vec<_> = related.iter().map(UserId::to_string).collect();
     (!related.is_empty()).then(|| {
@@ -161,10 +161,10 @@ fn related_users_warning(
 /// Erasure cannot be undone, so a name that several users have had selects none of them.
 fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminApiError> {
     checks::version(state, USER_IDS)?;
-    if state.user_import_is_due() {
+    if state.directory.is_import_due() {
         return Err(AdminApiError::UsersMigrating);
     }
-    match state.users_ever_named(name).as_slice() {
+    match state.directory.ever_named(name).as_slice() {
         [user] => Ok(user),
         users => Err(crate::users::operations::not_selected(name, users)),
     }
@@ -173,10 +173,10 @@ fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminApiError
 /// Known values belong to no day, so each erasure by user deletes them all.
 pub(crate) fn known_values_warning(state: &State, user: UserId) -> Option<String> {
     let holder = SetHolder::User(user);
-    state.holder_key(holder)?;
+    state.known.holder_key(holder)?;
     let mut warning =
         "the erasure includes all of the user's known values, whenever they were added".to_owned();
-    if state.version() >= RELEASE_1_1 && state.has_supplied(holder) {
+    if state.version() >= RELEASE_1_1 && state.known.has_supplied(holder) {
         warning += "; results then add no known values for this user until `tollbook set reset`";
     }
     Some(warning)
@@ -188,7 +188,8 @@ pub(crate) fn capture_warning(
     keys: &BTreeSet<(GrantId, u32)>,
     now: Micros,
 ) -> Option<String> {
-    let is_in_use = |(grant, day): &(GrantId, u32)| *day == day_of(now) && !state.is_revoked(grant);
+    let is_in_use =
+        |(grant, day): &(GrantId, u32)| *day == day_of(now) && !state.grants.is_revoked(grant);
     keys.iter().any(is_in_use).then(|| {
         "without today's key, an active grant's calls have no commitments and are not captured \
          until 00:00 UTC"
@@ -197,7 +198,8 @@ pub(crate) fn capture_warning(
 }
 
 fn unknown_users_warning(state: &State, period: &RangeInclusive<u32>) -> Option<String> {
-    let has_key = |id: &GrantId| state.days_with_keys(*id).any(|day| period.contains(&day));
+    let has_key =
+        |id: &GrantId| state.day_keys.days_with_keys(*id).any(|day| period.contains(&day));
     let grants: Vec<_> = state.grants_of_unknown_users().filter(has_key).collect();
     let named = grants.iter().take(NAMED_GRANTS);
     let named: Vec<_> = named.map(|id| String::from_utf8_lossy(&id.0)).collect();
@@ -217,9 +219,9 @@ fn marks_warning(
     user: Option<UserId>,
     keys: &BTreeSet<(GrantId, u32)>,
 ) -> Option<String> {
-    let holders = keys.iter().filter_map(|(grant, _)| state.holder_of(grant));
+    let holders = keys.iter().filter_map(|(grant, _)| state.directory.holder_of(grant));
     let holders = BTreeSet::from_iter(holders.chain(user.map(SetHolder::User)));
-    let count: usize = holders.into_iter().map(|holder| state.mark_count(holder)).sum();
+    let count: usize = holders.into_iter().map(|holder| state.marks.count_of(holder)).sum();
     (count > 0).then(|| {
         format!(
             "marks are kept until they expire ({count}), and their keyed hashes stay in the audit \

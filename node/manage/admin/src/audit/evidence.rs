@@ -51,7 +51,7 @@ pub(crate) async fn open(
     let query = format!("call={call}&path={path}");
     told(&context, &admin, "disclose", query).await?;
     // The day key may have been erased while the disclosure was being recorded.
-    let stored = context.replica.read(|state| state.day_key(&grant, day));
+    let stored = context.replica.read(|state| state.day_keys.get(&grant, day));
     stored.ok_or(AdminApiError::CallUnknown)?;
     let opening = hex(&Openings::new(&key.0, &call).of(&path));
     respond::object(StatusCode::OK, &CommitmentOpening { opening }, None)
@@ -61,7 +61,7 @@ pub(crate) async fn open(
 /// because its name may have been reused.
 fn forgotten(state: &ClusterState, text: &str, day: u32) -> Option<GrantId> {
     let id = GrantId(text.as_bytes().try_into().ok()?);
-    let is_left = state.grant(&id).is_none() && state.day_key(&id, day).is_some();
+    let is_left = state.grants.get(&id).is_none() && state.day_keys.get(&id, day).is_some();
     is_left.then_some(id)
 }
 
@@ -121,11 +121,11 @@ pub(crate) async fn prune(
     let (pruned, since) = found.map_err(|error| respond::unreadable_log(&error))?;
     let first_kept = pruned.before;
     let (version, has_exports) = context.replica.read(|state| {
-        if first_kept <= state.pruned().map_or(0, |pruned| pruned.before) {
+        if first_kept <= state.log.pruned().map_or(0, |pruned| pruned.before) {
             return Err(AdminApiError::NothingToPrune);
         }
         check_prunable(state, first_kept, since, asked.skip_exports.is_some())?;
-        Ok((state.version(), state.slowest_export().is_some()))
+        Ok((state.version(), state.destinations.slowest_export().is_some()))
     })?;
     let mut record = None;
     if asked.sure {

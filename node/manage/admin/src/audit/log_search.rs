@@ -43,7 +43,7 @@ pub(crate) async fn select_user(
 ) -> Result<Option<SelectedUser>, AdminApiError> {
     let Some(name) = name else { return Ok(None) };
     let stored = context.replica.read(|state| {
-        let is_complete = state.version() >= USER_IDS && !state.user_import_is_due();
+        let is_complete = state.version() >= USER_IDS && !state.directory.is_import_due();
         is_complete.then(|| stored_user(state, name))
     });
     let selected = if let Some(stored) = stored {
@@ -59,8 +59,8 @@ pub(crate) async fn select_user(
 
 /// The owner of a grant, given the grant's ID as it appears in records.
 pub(crate) fn owner_of<'s>(state: &'s State, grant: &str) -> Option<&'s User> {
-    let history = state.grant_history(&GrantId(grant.as_bytes().try_into().ok()?))?;
-    state.user(&history.user?)
+    let history = state.directory.grant_history(&GrantId(grant.as_bytes().try_into().ok()?))?;
+    state.directory.get(&history.user?)
 }
 
 fn stored_user(state: &State, name: &str) -> Result<Option<SelectedUser>, AmbiguousUser> {
@@ -69,8 +69,8 @@ fn stored_user(state: &State, name: &str) -> Result<Option<SelectedUser>, Ambigu
         Err(former) if former.is_empty() => return Ok(None),
         Err(former) => return Err(AmbiguousUser(former.into_iter().map(recorded).collect())),
     };
-    let grants = state.grants_of_user(user.id);
-    let others = state.users_ever_named(name).into_iter();
+    let grants = state.directory.grants_of_user(user.id);
+    let others = state.directory.ever_named(name).into_iter();
     Ok(Some(SelectedUser {
         user: recorded(user),
         grants: grants.map(|id| String::from_iter(id.0.map(char::from))).collect(),

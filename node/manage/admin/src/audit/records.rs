@@ -221,12 +221,13 @@ impl Filter {
                 tollbook_audit::is_of_grant(&grant.label, wanted)
                     || grant.id.0 == *wanted.as_bytes()
             };
-            let ids = state.grants().filter(is_meant).flat_map(|grant| state.ids_under(grant.id));
+            let ids =
+                state.grants.iter().filter(is_meant).flat_map(|grant| state.ids_under(grant.id));
             ids.map(|id| id.0.map(char::from).iter().collect()).collect()
         });
         let servers = asked.server.as_deref().map_or_else(Vec::new, |wanted| {
             let id = |server: &Server| Uuid::from_bytes(server.id.0).to_string();
-            state.servers().filter(|server| server.name == wanted).map(id).collect()
+            state.servers.iter().filter(|server| server.name == wanted).map(id).collect()
         });
         Self { asked, grants, servers, owner: None, followed: None }
     }

@@ -96,7 +96,7 @@ struct TeamOwnership {
 impl TeamOwnership {
     /// The team's present objects count as leaving it after the last record.
     fn at_end(state: &ClusterState, team: &str) -> Self {
-        let names = state.objects_of(team).map(|object| match object {
+        let names = state.teams.objects_of(team).map(|object| match object {
             TeamObject::Server(id) => format!("server/{}", Uuid::from_bytes(id.0)),
             TeamObject::Policy(name) => format!("policy/{name}"),
             TeamObject::Credential(name) => format!("credential/{name}"),

@@ -49,7 +49,7 @@ impl EffectScope<'_> {
     pub(crate) fn shows(self, state: &State, object: &NamedObject) -> bool {
         let lock = if object.kind == ObjectKind::Lock { LockId::parse(&object.name) } else { None };
         lock.zip(self.reader)
-            .is_none_or(|(id, team)| state.team_of(&TeamObject::Lock(id)) == Some(team))
+            .is_none_or(|(id, team)| state.teams.team_of(&TeamObject::Lock(id)) == Some(team))
     }
 }
 
@@ -120,7 +120,7 @@ fn counted_requests(ended: &[(String, ApprovalStatus)]) -> Option<String> {
 /// Counters belong to the ID of a server or a grant, and not to its name.
 fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option<String> {
     let name = &object.name;
-    let server = before.server_by_name(name)?;
+    let server = before.servers.by_name(name)?;
     if object.kind != ObjectKind::Server {
         return None;
     }
@@ -128,8 +128,8 @@ fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option
         let stack = before.stack_of(grant);
         stack.own.iter().chain(&stack.guardrails).any(|policy| !policy.limits.is_empty())
     };
-    let has_ended =
-        after.server(&server.id).is_none() && before.grants_on(server.id).any(has_limits);
+    let has_ended = after.servers.get(&server.id).is_none()
+        && before.grants.on_server(server.id).any(has_limits);
     has_ended.then(|| {
         format!("the counters of server {name} and its grants end; a successor's begin at 0")
     })
@@ -138,11 +138,11 @@ fn ended_counters(before: &State, after: &State, object: &NamedObject) -> Option
 /// Homes belong to the ID of a server too.
 fn kept_homes(before: &State, after: &State, object: &NamedObject) -> Option<String> {
     let name = &object.name;
-    let server = before.server_by_name(name)?;
+    let server = before.servers.by_name(name)?;
     if object.kind != ObjectKind::Server {
         return None;
     }
-    (server.upstream.stdio().is_some() && after.server(&server.id).is_none()).then(|| {
+    (server.upstream.stdio().is_some() && after.servers.get(&server.id).is_none()).then(|| {
         format!(
             "each node moves the homes of server {name} that have files to `programs/kept` in its \
              data directory; a successor's homes begin empty"
@@ -201,7 +201,7 @@ impl SideEffects {
         let line = if let Some((policy, server)) = object.guardrail_on_server() {
             self.widens = true;
             format!("guardrail {policy} no longer applies to server {server}")
-        } else if let Some(lock) = lock.and_then(|id| before.lock(id)) {
+        } else if let Some(lock) = lock.and_then(|id| before.locks.get(id)) {
             let id = lock.terms.id;
             let title = before.lock_title(&lock.terms.target);
             let is_ended = before.is_lock_effective(id) && !after.is_lock_effective(id);
@@ -211,13 +211,13 @@ impl SideEffects {
             } else {
                 format!(
                     "lock {id} ({title}) moves to {}",
-                    holder(after.team_of(&TeamObject::Lock(id)))
+                    holder(after.teams.team_of(&TeamObject::Lock(id)))
                 )
             }
         } else if let Some((policy, mark)) = object.name.split_once('/')
             && object.kind == ObjectKind::Mark
         {
-            let former = after.former_marks(policy).find(|(name, _)| *name == mark);
+            let former = after.teams.former_marks(policy).find(|(name, _)| *name == mark);
             let Some(end) = former.and_then(|(_, namespaces)| namespaces.values().max()) else {
                 return;
             };

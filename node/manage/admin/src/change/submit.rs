@@ -91,7 +91,7 @@ pub(crate) async fn action(
     what: String,
 ) -> Result<(), AdminApiError> {
     respond::catch_up(context).await?;
-    if context.replica.read(State::two_person) != TwoPersonMode::Everything {
+    if context.replica.read(|state| state.changes.two_person_mode()) != TwoPersonMode::Everything {
         return Ok(());
     }
     let action = ProposedChange::Action(actor.0.clone(), what);
@@ -107,7 +107,7 @@ pub(crate) async fn action(
 fn pending(context: &AdminContext, actor: &Actor, request: String, next: &str) -> AdminApiError {
     let (needed, needs_central) = context.replica.whole().read(|state| {
         let origin =
-            state.change_requests().find(|one| one.id == request).and_then(|one| one.team.as_ref());
+            state.changes.iter().find(|one| one.id == request).and_then(|one| one.team.as_ref());
         (state.approvals_needed(&actor.0), origin.is_some_and(|origin| origin.needs_central))
     });
     let who = if needs_central {
@@ -144,7 +144,7 @@ pub(crate) async fn propose_plan(
     let mut random = [0; ID_BYTES];
     getrandom::fill(&mut random).map_err(|_| AdminApiError::Random)?;
     let id = context.replica.read(|state| {
-        let mut all = state.change_requests();
+        let mut all = state.changes.iter();
         let same = all.find(|one| one.status == ApprovalStatus::Waiting && one.change == change);
         same.map_or_else(|| hex(&random), |same| same.id.clone())
     });
@@ -186,7 +186,7 @@ pub(crate) async fn create_keys(
         let begun = context.vault.begin_payloads(context.members(), &actor.0).await;
         begun.map_err(AdminApiError::Vault)?;
     }
-    let is_missing = || context.replica.whole().read(|state| state.vault().is_none());
+    let is_missing = || context.replica.whole().read(|state| state.credentials.vault().is_none());
     if needed.vault
         && is_missing()
         && let Err(error) = rotate(&context.vault, context.members(), actor.0.clone(), false).await

@@ -79,9 +79,9 @@ pub(crate) fn compare(
     let affected = AffectedObjects::by(commands);
     if affected.has_policies {
         check_capture(before, after)?;
-        return check_labels(before, after, after.grants());
+        return check_labels(before, after, after.grants.iter());
     }
-    let grants = affected.grants.iter().filter_map(|id| after.grant(id));
+    let grants = affected.grants.iter().filter_map(|id| after.grants.get(id));
     check_labels(before, after, grants.map(|grant| after.token_holder(grant)))
 }
 
@@ -93,7 +93,7 @@ fn check_labels<'s>(
     let mut alone = after.grants_needing_user(grants);
     // `doctor` reports those that were alone already, and they must not block other changes.
     let former =
-        before.grants_needing_user(alone.iter().filter_map(|(it, _)| before.grant(&it.id)));
+        before.grants_needing_user(alone.iter().filter_map(|(it, _)| before.grants.get(&it.id)));
     let former = BTreeSet::from_iter(former.iter().map(|(grant, _)| grant.id));
     alone.retain(|(grant, _)| !former.contains(&grant.id));
     let Some((_, first)) = alone.iter().min_by_key(|(_, policy)| &policy.name) else {
@@ -107,13 +107,13 @@ fn check_labels<'s>(
 /// The centre can always raise its setting or withdraw what it has allowed. The gateway then
 /// captures more than the team's stored policies say.
 fn check_capture(before: &State, after: &State) -> Result<(), AccessRefusal> {
-    for policy in after.policies() {
+    for policy in after.policies.iter() {
         let name = &policy.name;
-        let Some(team) = after.team_of_policy(name) else {
+        let Some(team) = after.teams.team_of_policy(name) else {
             continue;
         };
-        let is_same = before.policy(name).is_some_and(|old| old.digest == policy.digest);
-        if is_same && before.team_of_policy(name) == Some(team) {
+        let is_same = before.policies.get(name).is_some_and(|old| old.digest == policy.digest);
+        if is_same && before.teams.team_of_policy(name) == Some(team) {
             continue;
         }
         let needed = needed_capture(&policy.text, after.capture().level);

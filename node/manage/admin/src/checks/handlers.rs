@@ -22,12 +22,14 @@ pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let mut all = Vec::new();
-    let checks = context.replica.whole().read(|it| Vec::from_iter(it.external_checks().cloned()));
+    let checks = context.replica.whole().read(|it| Vec::from_iter(it.checks.iter().cloned()));
     for check in checks {
         let mut status = status(&context, check).await;
         // A team's policies can name any check, but where it runs is the centre's business.
         if context.replica.team().is_some() {
-            context.replica.read(|view| status.policies.retain(|name| view.policy(name).is_some()));
+            context
+                .replica
+                .read(|view| status.policies.retain(|name| view.policies.get(name).is_some()));
             let CheckConfig { timeout, max_size, record_only, .. } = status.settings;
             status.settings =
                 CheckConfig { timeout, max_size, record_only, ..CheckConfig::default() };
@@ -63,7 +65,7 @@ pub(super) async fn put(
     JsonBody(config): JsonBody<CheckConfig>,
 ) -> Result<Response, AdminApiError> {
     let revision = |state: &ClusterState, name: &str| {
-        Ok(((), state.external_check(name).map_or(0, |check| check.revision)))
+        Ok(((), state.checks.get(name).map_or(0, |check| check.revision)))
     };
     let ((), held_to) = change.target(revision).await?;
     let context = &change.context;

@@ -20,7 +20,7 @@ const BYTES_MIN: u32 = 1 << 10;
 const BYTES_MAX: u32 = 4 << 20;
 
 pub(super) fn find(state: &State, name: &str) -> Result<(ExternalCheck, u64), AdminApiError> {
-    let check = state.external_check(name).ok_or_else(|| unknown(shortened(name)))?;
+    let check = state.checks.get(name).ok_or_else(|| unknown(shortened(name)))?;
     Ok((check.clone(), check.revision))
 }
 
@@ -47,7 +47,7 @@ pub(super) fn put(
         )));
     }
     let settings = settings(config)?;
-    let old = state.external_check(name);
+    let old = state.checks.get(name);
     if old.is_some_and(|old| old.settings == settings) {
         return Ok(None);
     }

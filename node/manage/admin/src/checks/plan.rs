@@ -13,7 +13,7 @@ impl Planner<'_> {
     pub(crate) fn checks(&mut self) {
         let state = self.state;
         let wanted = self.wanted;
-        for stored in state.external_checks().filter(|one| !wanted.checks.contains_key(&one.name)) {
+        for stored in state.checks.iter().filter(|one| !wanted.checks.contains_key(&one.name)) {
             let remove = CheckCommand::Remove { actor: self.actor(), name: stored.name.clone() };
             self.unlisted("check", &stored.name, remove.into());
         }
@@ -30,9 +30,9 @@ impl Describer<'_> {
     pub(crate) fn external_check(&self, command: &CheckCommand) -> PlanItem {
         match command {
             CheckCommand::Put { name, settings, .. } => {
-                let old = self.state.external_check(name).map(|old| config(&old.settings));
+                let old = self.state.checks.get(name).map(|old| config(&old.settings));
                 let mut item = compared("check", name, old.as_ref(), &config(settings));
-                item.widens = !self.state.narrows_check(command);
+                item.widens = !self.state.checks.is_narrowed_by(command);
                 let effect = match settings.is_record_only {
                     true => "this URL receives the data of calls, and its decisions stop none",
                     false => "this URL receives the data of calls, and decides on them",

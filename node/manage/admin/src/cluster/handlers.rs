@@ -234,7 +234,7 @@ pub(crate) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>)
         let matched = member.matched.or_else(|| leader?.matched.get(id).copied());
         let applied = told.map(|told| told.applied).or(matched);
         let started = context.replica.read(|state| {
-            let started = state.started(u32::try_from(*id).ok()?);
+            let started = state.cluster.last_start(u32::try_from(*id).ok()?);
             started.map(|started| (started.start, started.software.clone()))
         });
         let (starts, software) = started.unzip();
@@ -262,7 +262,7 @@ pub(crate) fn shown(context: &AdminContext, told: &BTreeMap<NodeId, NodeReport>)
         });
     }
     let (cluster, version) = context.replica.read(|state| {
-        let origin = state.genesis().map(|genesis| genesis.origin.clone());
+        let origin = state.cluster.genesis().map(|genesis| genesis.origin.clone());
         (origin, state.version())
     });
     ClusterStatus { cluster, leader: status.leader, term: status.term, version, nodes }

@@ -64,7 +64,7 @@ pub(crate) async fn status(
     let status = context.replica.read(|state| {
         let applied = state.applied();
         api::HealthReport {
-            origin: state.genesis().map(|genesis| genesis.origin.clone()),
+            origin: state.cluster.genesis().map(|genesis| genesis.origin.clone()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             applied: applied.map_or(0, |applied| applied.log_index),
             term: applied.map_or(0, |applied| applied.term),
@@ -73,7 +73,7 @@ pub(crate) async fn status(
             servers: state.count(Bound::Servers),
             policies: state.count(Bound::Policies),
             grants: state.count(Bound::Grants),
-            open_calls: state.open_count(),
+            open_calls: state.calls.open_count(),
             locks: state.effective_locks(now).count(),
             signed: *context.audit_log.signed.borrow(),
             not_ready,

@@ -47,7 +47,7 @@ fn collect(context: &AdminContext) -> Vec<Notice> {
     let now = respond::now(context);
     let state = context.replica.read(ClusterState::clone);
     let mut notices = Vec::new();
-    let broken = state.last_break_glass();
+    let broken = state.changes.last_break_glass();
     if let Some(broken) = broken.filter(|it| now.0.saturating_sub(it.time.0) < BREAK_GLASS_US) {
         let at = time(broken.time);
         let reason = &broken.reason;
@@ -96,7 +96,7 @@ fn recent_calls(
     let is_central = context.replica.team().is_none();
     let counts = context.console.counts.lock();
     for (start, key, sum) in counts.table.rows(now.0.saturating_sub(HOUR_US)) {
-        if let Some(server) = state.server_by_name(&key.server)
+        if let Some(server) = state.servers.by_name(&key.server)
             && (is_central || is_in_view(state, start, key))
         {
             let calls = servers.entry(server.name.clone()).or_default();

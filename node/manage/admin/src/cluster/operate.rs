@@ -117,7 +117,7 @@ pub(crate) async fn diagnose(
 pub(crate) async fn checklist(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let stored = context.replica.read(|state| state.sign_in_rules().cloned());
+    let stored = context.replica.read(|state| state.sso_rules.get().cloned());
     let rules = stored.and_then(|stored| Rules::parse(&stored.text).ok());
     let central = rules.iter().flat_map(|rules| &rules.roles).filter(|rule| rule.team.is_none());
     let sso_roles: Vec<_> = central.map(|rule| rule.role).collect();

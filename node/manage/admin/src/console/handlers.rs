@@ -74,7 +74,7 @@ pub(crate) async fn ways(
 ) -> Result<Response, AdminApiError> {
     let ways = SignInWays {
         sso: context.broker.sso.url.clone(),
-        has_provider: context.replica.read(|state| state.sign_in_rules().is_some()),
+        has_provider: context.replica.read(|state| state.sso_rules.get().is_some()),
     };
     respond::object(StatusCode::OK, &ways, None)
 }
@@ -147,7 +147,7 @@ pub(crate) fn ticket_holder(
     context: &AdminContext,
     hash: TokenHash,
 ) -> Result<TicketHolder, AdminApiError> {
-    match context.replica.read(|state| state.ticket(&hash).cloned()) {
+    match context.replica.read(|state| state.tickets.get(&hash).cloned()) {
         None => Err(AdminApiError::LinkUnknown),
         Some(ticket) if ticket.is_used => Err(AdminApiError::LinkUsed),
         Some(ticket) if ticket.until <= respond::now(context) => Err(AdminApiError::LinkLate),
@@ -157,7 +157,9 @@ pub(crate) fn ticket_holder(
 
 fn check_holder(context: &AdminContext, holder: &TicketHolder) -> Result<(), AdminApiError> {
     let user = match holder {
-        TicketHolder::Grant(id) => context.replica.read(|state| state.grant(id)?.owner.clone()),
+        TicketHolder::Grant(id) => {
+            context.replica.read(|state| state.grants.get(id)?.owner.clone())
+        }
         TicketHolder::Role(user, _) | TicketHolder::User(user) => Some(user.clone()),
     };
     Ok(user.map_or(Ok(()), |user| guard::check_not_shut_out(context, &user))?)

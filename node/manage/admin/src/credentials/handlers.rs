@@ -61,7 +61,8 @@ pub(crate) async fn list(
     let owner = (!owner.is_empty()).then(|| owner.to_owned());
     paging::respond(&context, |state| {
         let credentials = state
-            .credentials_after(owner, name)
+            .credentials
+            .after(owner, name)
             .filter(|one| !one.is_internal() && asked.finds(one.owner.iter().chain([&one.name])));
         asked.list(
             credentials,
@@ -156,7 +157,7 @@ pub(crate) fn check_assigned_certificate(
         StateChange::of(command)
         && let (DestinationKind::Syslog, Some(new)) = (settings.kind, &settings.credential)
         && context.replica.read(|state| {
-            let old = state.destination(name).map(|old| &old.settings);
+            let old = state.destinations.get(name).map(|old| &old.settings);
             old.is_none_or(|old| old.kind != settings.kind || old.credential != settings.credential)
         })
         && let Some(fault) =
@@ -167,7 +168,7 @@ pub(crate) fn check_assigned_certificate(
     let fault = servers::operations::put_by(command).and_then(|put| {
         let new = put.upstream.client_certificate()?;
         let is_new = context.replica.read(|state| {
-            let old = state.server(&put.server);
+            let old = state.servers.get(&put.server);
             old.is_none_or(|old| old.upstream.client_certificate() != Some(new))
         });
         if is_new { stored_fault(&context.gateway, new, respond::now(context)) } else { None }
@@ -190,8 +191,9 @@ fn check_certificate(
     let presents = |one: &Destination| {
         one.settings.kind == DestinationKind::Syslog && is_credential_of(one, reference)
     };
-    let is_used =
-        |state: &ClusterState| state.servers().any(uses) || state.destinations().any(presents);
+    let is_used = |state: &ClusterState| {
+        state.servers.iter().any(uses) || state.destinations.iter().any(presents)
+    };
     if context.replica.read(is_used)
         && let Err(fault) = current_identity(value, respond::now(context))
     {
@@ -211,7 +213,7 @@ fn is_credential_of(destination: &Destination, reference: &Reference) -> bool {
 fn needs_one_line(context: &AdminContext, reference: &Reference) -> bool {
     let upstreams: Vec<_> = context
         .replica
-        .read(|state| state.servers().map(|server| server.upstream.clone()).collect());
+        .read(|state| state.servers.iter().map(|server| server.upstream.clone()).collect());
     let mut routes = upstreams.iter().filter_map(|upstream| Route::new(upstream).ok());
     let is_sent = routes.any(|route| {
         !matches!(route, Route::Stdio(_)) && route.sent_references().any(|used| used == reference)
@@ -221,7 +223,7 @@ fn needs_one_line(context: &AdminContext, reference: &Reference) -> bool {
 
 /// The credentials that users have set. Upstream OAuth tokens are managed by separate commands.
 pub(crate) fn all(state: &ClusterState) -> impl Iterator<Item = &Credential> {
-    state.credentials().filter(|one| !one.is_internal())
+    state.credentials.iter().filter(|one| !one.is_internal())
 }
 
 fn find(
@@ -262,14 +264,13 @@ pub(crate) async fn remove(
 /// Names everything that refers to a credential.
 fn used_by(context: &AdminContext, reference: &Reference) -> Vec<String> {
     let (servers, destinations): (Vec<_>, Vec<_>) = context.replica.read(|state| {
-        let destinations = state.destinations().filter(|one| is_credential_of(one, reference));
+        let destinations = state.destinations.iter().filter(|one| is_credential_of(one, reference));
         let destinations = destinations.map(|one| format!("destination `{}`", one.name));
         let is_used = |name: &String| matches!(reference, Reference::Stored(it) if it == name);
-        let checks = state
-            .external_checks()
-            .filter(|it| it.settings.credential.as_ref().is_some_and(is_used));
+        let checks =
+            state.checks.iter().filter(|it| it.settings.credential.as_ref().is_some_and(is_used));
         let checks = checks.map(|one| format!("check `{}`", one.name));
-        (state.servers().cloned().collect(), destinations.chain(checks).collect())
+        (state.servers.iter().cloned().collect(), destinations.chain(checks).collect())
     });
     let uses = |route: Route| route.references().any(|used| used == reference);
     let servers = servers.iter().filter(|one| Route::new(&one.upstream).is_ok_and(uses));

@@ -25,7 +25,7 @@ pub(crate) async fn status(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let (keys, credentials, recovery_shown) = context.replica.read(|state| {
-        let vault = state.vault();
+        let vault = state.credentials.vault();
         let keys = vault.map(|row| row.keys.iter().map(|key| key.number).collect());
         let shown = vault.is_some_and(|row| row.shown);
         (keys.unwrap_or_default(), all(state).count(), shown)
@@ -80,7 +80,7 @@ pub(crate) async fn recovery_key(
 ) -> Result<Response, AdminApiError> {
     check_version(&context, VAULT)?;
     respond::catch_up(&context).await?;
-    let shown = context.replica.read(|state| state.vault().map(|row| row.shown));
+    let shown = context.replica.read(|state| state.credentials.vault().map(|row| row.shown));
     match shown {
         None => return Err(AdminApiError::NoVault),
         Some(true) => return Err(AdminApiError::RecoveryShown),

@@ -41,7 +41,7 @@ fn in_files(whole: &State, team: Option<&str>, files: &Configuration) -> BTreeSe
     objects.extend(named(ObjectKind::Guardrails, &files.guardrails));
     for name in files.grants.keys() {
         objects.insert(NamedObject::new(ObjectKind::Grant, name));
-        let parts = whole.grant_by_label(name).into_iter().flat_map(|grant| whole.parts_of(grant));
+        let parts = whole.grants.by_label(name).into_iter().flat_map(|grant| whole.parts_of(grant));
         objects.extend(parts.map(|(_, part)| NamedObject::new(ObjectKind::Grant, &part.label)));
     }
     for name in files.sets.iter().flat_map(BTreeMap::keys) {

@@ -47,12 +47,12 @@ impl Planner<'_> {
     pub(crate) fn stays_removed(&self, access: &RemovedAccess) -> bool {
         let is_asked_for =
             |key: String| self.request.recreate.iter().any(|given| is_same_key(given, &key));
-        self.whole.removal_of(access).is_some() && !key_of(access).is_some_and(is_asked_for)
+        self.whole.access.removal_of(access).is_some() && !key_of(access).is_some_and(is_asked_for)
     }
 
     /// Like [`Self::stays_removed`], and reports the conflict.
     pub(crate) fn conflicts_with_removal(&mut self, access: RemovedAccess) -> bool {
-        let Some(removal) = self.whole.removal_of(&access) else {
+        let Some(removal) = self.whole.access.removal_of(&access) else {
             return false;
         };
         if !self.stays_removed(&access) {

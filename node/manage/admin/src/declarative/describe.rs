@@ -134,7 +134,7 @@ impl Describer<'_> {
                 self.policies.put(put)
             }
             ApprovalChange::Propose { change: ProposedChange::Setting(_, new), .. } => {
-                let old = self.state.two_person();
+                let old = self.state.changes.two_person_mode();
                 let details = vec![format!("{} -> {}", old.name(), new.name())];
                 let item = item(Change, "setting", "two_person", details);
                 without_access(PlanItem { widens: *new < old, ..item })
@@ -166,7 +166,7 @@ impl Describer<'_> {
                 PlanItem { widens: false, ..item(Add, "legal hold", &hold.name, hold_lines(hold)) }
             }
             AuditLogChange::RemoveHold(name) => {
-                let hold = self.state.legal_holds().find(|hold| hold.name == *name);
+                let hold = self.state.legal_holds.iter().find(|hold| hold.name == *name);
                 let terms = hold.map(hold_lines).unwrap_or_default();
                 weakening("legal hold", name, "what it covers can be deleted again", terms)
             }
@@ -199,7 +199,7 @@ impl Describer<'_> {
     fn destination(&self, change: DestinationChange<'_>) -> PlanItem {
         match change {
             DestinationChange::Put { name, settings, skips_existing } => {
-                let old = self.state.destination(name);
+                let old = self.state.destinations.get(name);
                 let old = old.map(|old| destinations::operations::config(&old.settings));
                 let mut new = destinations::operations::config(settings);
                 new.skip_existing = skips_existing && old.is_none();
@@ -210,7 +210,7 @@ impl Describer<'_> {
                 }
             }
             DestinationChange::Remove(name) => {
-                let old = self.state.destination(name);
+                let old = self.state.destinations.get(name);
                 let settings =
                     field_lines(&old.map(|old| destinations::operations::config(&old.settings)));
                 weakening("destination", name, "nothing more is sent to it", settings)
@@ -277,7 +277,7 @@ impl Describer<'_> {
     fn team(&self, change: TeamChange<'_>) -> PlanItem {
         match change {
             TeamChange::Put { name, description } => {
-                let action = if self.state.has_team(name) { Change } else { Add };
+                let action = if self.state.teams.contains(name) { Change } else { Add };
                 let details =
                     (!description.is_empty()).then(|| format!("description: {description}"));
                 PlanItem { widens: false, ..item(action, "team", name, Vec::from_iter(details)) }
@@ -288,14 +288,14 @@ impl Describer<'_> {
                 item(Change, "teams", "", teams::describe::effects(self.state, objects, to))
             }
             TeamChange::Attach { policy, scopes } => {
-                let mut all = self.state.guardrails().remove(policy).unwrap_or_default();
+                let mut all = self.state.teams.guardrails().remove(policy).unwrap_or_default();
                 all.extend(scopes.iter().cloned());
                 self.team(TeamChange::Guardrail { policy, scopes: &all })
             }
             TeamChange::Guardrail { policy, scopes } => {
                 let config =
                     |scopes| guardrails::operations::config(scopes, |id| self.server_name(id));
-                let stored = self.state.guardrails().remove(policy);
+                let stored = self.state.teams.guardrails().remove(policy);
                 let old = stored.as_ref().map(config);
                 if scopes.is_empty() {
                     return weakening(
@@ -306,7 +306,7 @@ impl Describer<'_> {
                     );
                 }
                 let mut item = compared("guardrail", policy, old.as_ref(), &config(scopes));
-                item.widens = self.state.detaches(policy, scopes);
+                item.widens = self.state.teams.detaches(policy, scopes);
                 self.policies.attach(&mut item, policy);
                 item
             }
@@ -363,13 +363,13 @@ impl Describer<'_> {
     }
 
     pub(crate) fn server_name(&self, id: &ServerId) -> &str {
-        let stored = self.state.server(id).map(|server| &*server.name);
+        let stored = self.state.servers.get(id).map(|server| &*server.name);
         self.new_servers.get(id).copied().or(stored).unwrap_or("?")
     }
 
     pub(crate) fn grant_name(&self, id: &GrantId) -> String {
         let by_id = || String::from_utf8_lossy(&id.0).into_owned();
-        let stored = self.state.grant(id).map(|one| &*one.label);
+        let stored = self.state.grants.get(id).map(|one| &*one.label);
         let name = stored.or_else(|| self.new_grants.get(id).copied());
         name.map_or_else(by_id, str::to_owned)
     }

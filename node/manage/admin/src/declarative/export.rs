@@ -19,16 +19,24 @@ pub(crate) fn configuration(
     now: Micros,
 ) -> ExportedConfiguration {
     let mut warnings = Vec::new();
-    let is_own = |name: &str| state.team_of_policy(name) == team;
-    let policies =
-        state.policies().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text));
+    let is_own = |name: &str| state.teams.team_of_policy(name) == team;
+    let policies = state
+        .policies
+        .iter()
+        .filter(|one| is_own(&one.name))
+        .map(|one| policy(&one.name, &one.text));
     let shadows = BTreeMap::from_iter(
-        state.shadows().filter(|one| is_own(&one.name)).map(|one| policy(&one.name, &one.text)),
+        state
+            .shadows
+            .iter()
+            .filter(|one| is_own(&one.name))
+            .map(|one| policy(&one.name, &one.text)),
     );
     let grants = Vec::from_iter(managed_grants(state, team).filter(|one| is_active(one, now)));
-    let teams = if team.is_none() { Vec::from_iter(state.teams()) } else { Vec::new() };
-    let of_teams =
-        teams.into_iter().flat_map(|(name, _)| inherited::of_team(name, state.team_reach(name)));
+    let teams = if team.is_none() { Vec::from_iter(state.teams.iter()) } else { Vec::new() };
+    let of_teams = teams
+        .into_iter()
+        .flat_map(|(name, _)| inherited::of_team(name, state.access.team_reach(name)));
     let reach = grants.iter().filter_map(|one| inherited::of_grant(one)).chain(of_teams);
     warnings.extend(reach.map(|reach| reach.file_warning()));
     let grants = grants.into_iter().map(|one| (one.label.clone(), grant(state, one)));
@@ -48,16 +56,19 @@ pub(crate) fn configuration(
         sets: None,
         grants: grants.collect(),
         issuers: state
-            .issuers()
+            .issuers
+            .iter()
             .map(|one| (one.name.clone(), issuers::operations::config(&one.settings)))
             .collect(),
         checks: state
-            .external_checks()
+            .checks
+            .iter()
             .map(|one| (one.name.clone(), checks::operations::config(&one.settings)))
             .collect(),
         roles: roles.collect(),
         destinations: state
-            .destinations()
+            .destinations
+            .iter()
             .map(|one| (one.name.clone(), destinations::operations::config(&one.settings)))
             .collect(),
         sso: crate::sso::operations::document(state, team),

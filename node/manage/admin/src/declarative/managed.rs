@@ -26,7 +26,7 @@ pub(crate) async fn list(
     QueryParams(asked): QueryParams<ManagedParams>,
 ) -> Result<Response, AdminApiError> {
     let found: BTreeMap<String, String> = context.replica.read(|state| {
-        let wanted = state.managed(&asked.prefix);
+        let wanted = state.annotations.managed(&asked.prefix);
         wanted.map(|(object, source)| (object.clone(), source.clone())).collect()
     });
     respond::object(StatusCode::OK, &found, None)

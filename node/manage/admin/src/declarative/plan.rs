@@ -230,7 +230,7 @@ impl<'a> Planner<'a> {
 
     /// The ID of a server that exists after the change.
     pub(crate) fn server(&mut self, path: &[&str], name: &str) -> Option<ServerId> {
-        let stored = self.state.server_by_name(name).map(|server| server.id);
+        let stored = self.state.servers.by_name(name).map(|server| server.id);
         let id = self.server_ids.get(name).copied();
         let id = id.or_else(|| {
             stored.filter(|id| !self.request.prune || self.is_foreign(&TeamObject::Server(*id)))
@@ -243,7 +243,7 @@ impl<'a> Planner<'a> {
 
     /// Checks that a policy exists after the change.
     pub(crate) fn policy(&mut self, path: &[&str], name: &str) {
-        let is_stored = self.state.policy(name).is_some();
+        let is_stored = self.state.policies.get(name).is_some();
         let is_pruned =
             self.request.prune && !self.is_foreign(&TeamObject::Policy(name.to_owned()));
         if !self.wanted.policies.contains_key(name) && (is_pruned || !is_stored) {

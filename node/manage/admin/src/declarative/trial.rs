@@ -41,14 +41,14 @@ impl Planner<'_> {
 
     fn compare_policies(&mut self, after: &State) {
         let before = self.state;
-        let guardrails = after.guardrails();
-        for policy in after.policies() {
+        let guardrails = after.teams.guardrails();
+        for policy in after.policies.iter() {
             let name = &*policy.name;
             let options = &FitOptions {
                 accepts_unlisted: self.wanted.policies.get(name).is_some_and(|it| it.unlisted),
                 health: Arc::clone(&self.context.health),
             };
-            let active = before.policy(name);
+            let active = before.policies.get(name);
             let is_revised = active.is_none_or(|it| it.digest != policy.digest);
             let active = active.map(|it| &*it.text);
             let granted = granted_servers(after, name).collect();

@@ -40,7 +40,7 @@ pub(crate) async fn list(
 
 /// The destinations that a team's approval rules can notify, with only their names and types.
 fn for_policies(state: &tollbook_state::State) -> Vec<DestinationStatus> {
-    let notified = state.destinations().filter(|one| one.settings.kind.is_webhook());
+    let notified = state.destinations.iter().filter(|one| one.settings.kind.is_webhook());
     let named = notified.map(|one| DestinationStatus {
         name: one.name.clone(),
         settings: DestinationConfig {
@@ -60,7 +60,7 @@ fn for_policies(state: &tollbook_state::State) -> Vec<DestinationStatus> {
 fn statuses(context: &AdminContext) -> Vec<DestinationStatus> {
     context.replica.read(|state| {
         let size = state.head().map_or(0, Head::size);
-        let all = state.destinations().map(|one| {
+        let all = state.destinations.iter().map(|one| {
             let next = one.settings.kind.is_export().then_some(one.position.next);
             DestinationStatus {
                 name: one.name.clone(),
@@ -156,7 +156,7 @@ pub(crate) async fn test(
 
 async fn find(context: &AdminContext, name: &str) -> Result<Destination, AdminApiError> {
     respond::catch_up(context).await?;
-    let found = context.replica.read(|state| state.destination(name).cloned());
+    let found = context.replica.read(|state| state.destinations.get(name).cloned());
     found.ok_or_else(|| unknown(checks::shortened(name)))
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn put(
     checks::name("destination", name)?;
     let settings = settings(config).map_err(AdminApiError::Destination)?;
     checks::version(state, settings.version())?;
-    if let Some(old) = state.destination(name).map(|old| &old.settings) {
+    if let Some(old) = state.destinations.get(name).map(|old| &old.settings) {
         if *old == settings {
             return Ok(None);
         }

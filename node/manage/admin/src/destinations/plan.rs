@@ -22,7 +22,7 @@ impl Planner<'_> {
                 ));
             }
         }
-        for stored in self.state.destinations() {
+        for stored in self.state.destinations.iter() {
             if !self.wanted.destinations.contains_key(&stored.name) {
                 let actor = self.actor();
                 let name = stored.name.clone();

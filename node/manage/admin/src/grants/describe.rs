@@ -29,7 +29,8 @@ impl Describer<'_> {
             GrantChange::Isolate(grant, true) => {
                 let effect = "what its agent reads through other grants does not count".to_owned();
                 let item = item(Add, "isolation of grant", &self.grant_name(&grant), vec![effect]);
-                let was_isolated = self.state.grant(&grant).and_then(Grant::isolation).is_some();
+                let was_isolated =
+                    self.state.grants.get(&grant).and_then(Grant::isolation).is_some();
                 without_access(PlanItem { widens: !was_isolated, ..item })
             }
             GrantChange::Isolate(grant, false) => {
@@ -37,7 +38,7 @@ impl Describer<'_> {
             }
             GrantChange::Rotate(rotate) => self.rotation(rotate),
             GrantChange::Bind(grant, binding) => {
-                let old = self.state.binding(&grant).map(GrantBinding::from);
+                let old = self.state.senders.binding(&grant).map(GrantBinding::from);
                 let name = self.grant_name(&grant);
                 let item = compared("binding of grant", &name, old.as_ref(), &binding.into());
                 PlanItem { widens: old.is_some(), ..item }
@@ -62,7 +63,7 @@ impl Describer<'_> {
     }
 
     fn grant(&self, put: &GrantPut, options: &[GrantOption]) -> PlanItem {
-        let old = self.state.grant(&put.grant);
+        let old = self.state.grants.get(&put.grant);
         let new = GrantConfig {
             server: Some(&put.server)
                 .filter(|id| **id != ServerId::ALL)
@@ -125,7 +126,7 @@ impl Describer<'_> {
             format!("the old token expires: {}", postponed(rotate.overlap_until)),
         ];
         let mut item = item(Change, "grant", &self.grant_name(&rotate.grant), details);
-        if let Some(grant) = self.state.grant(&rotate.grant) {
+        if let Some(grant) = self.state.grants.get(&rotate.grant) {
             item.details.extend(field_lines(&export::grant(self.state, grant)));
             let parts = self.state.parts_of(grant);
             for policy in parts.filter_map(|(_, part)| part.policy.as_ref()) {

@@ -11,7 +11,10 @@ pub(crate) fn managed_grants<'s>(
     state: &'s State,
     team: Option<&'s str>,
 ) -> impl Iterator<Item = &'s Grant> {
-    state.grants_after("").filter(move |one| one.has_token() && is_in_files_of(state, one, team))
+    state
+        .grants
+        .after_label("")
+        .filter(move |one| one.has_token() && is_in_files_of(state, one, team))
 }
 
 /// Whether a grant is in a team's files or, for `None`, in the central ones. A team has those that
@@ -23,7 +26,7 @@ pub(crate) fn is_in_files_of(state: &State, grant: &Grant, team: Option<&str>) -
     }
     let is_named = |team: &&str| !grant.has_token() || is_name_of_team(team, &grant.label);
     let of = state.team_of_grant(grant).filter(is_named);
-    of == team && !state.is_shared_grant(&grant.id)
+    of == team && !state.teams.is_shared_grant(&grant.id)
 }
 
 pub(crate) fn is_active(grant: &Grant, now: Micros) -> bool {
@@ -33,13 +36,13 @@ pub(crate) fn is_active(grant: &Grant, now: Micros) -> bool {
 /// A grant with all its servers.
 pub(crate) fn grant(state: &State, grant: &Grant) -> GrantConfig {
     let servers = state.parts_of(grant).filter_map(|(prefix, part)| {
-        let name = state.server(&part.server)?.name.clone();
+        let name = state.servers.get(&part.server)?.name.clone();
         let prefix = (prefix != default_prefix(&name)).then(|| prefix.into());
         let policy = part.policy.clone();
         Some((name, GrantServerConfig { policy, prefix }))
     });
     let own = own_terms(state, grant);
-    if !state.has_parts(&grant.id) && grant.server != ServerId::ALL {
+    if !state.parts.has_parts(&grant.id) && grant.server != ServerId::ALL {
         return own;
     }
     GrantConfig { server: String::new(), servers: Some(servers.collect()), policy: None, ..own }
@@ -47,14 +50,14 @@ pub(crate) fn grant(state: &State, grant: &Grant) -> GrantConfig {
 
 /// A grant without its further servers.
 pub(crate) fn own_terms(state: &State, grant: &Grant) -> GrantConfig {
-    let server = state.server(&grant.server);
+    let server = state.servers.get(&grant.server);
     GrantConfig {
         server: server.map(|one| one.name.clone()).unwrap_or_default(),
         servers: None,
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
-        binding: state.binding(&grant.id).map(Into::into),
+        binding: state.senders.binding(&grant.id).map(Into::into),
         issuer: grant.issuer().map(str::to_owned),
         isolated: grant.isolation() == Some(ReachOrigin::Stated),
     }

@@ -59,7 +59,7 @@ pub(crate) async fn list(
 ) -> Result<Response, AdminApiError> {
     let after = GrantId(asked.page.parse_after(|id| id.as_bytes().try_into().ok())?);
     context.replica.read(|state| {
-        let grants = state.grants_after_id(after).filter(|grant| {
+        let grants = state.grants.after_id(after).filter(|grant| {
             asked.revoked.is_none_or(|revoked| revoked == grant.revoked_at.is_some())
                 && (asked.policy.is_none() || asked.policy == grant.policy)
                 && asked.page.finds(searched_names(grant))
@@ -270,7 +270,7 @@ async fn change_servers(
     let before = context.replica.read(|state| shown(context, state, &grant));
     change.commit(verb, &command, unknown, None).await?;
     context.probe.wait_until_applied().await;
-    match context.replica.read(|state| Some(state.grant(&grant.id)?.revision)) {
+    match context.replica.read(|state| Some(state.grants.get(&grant.id)?.revision)) {
         Some(revision) => changed(change, &grant.id, revision),
         // The team has removed its last server.
         None => {
@@ -297,11 +297,12 @@ pub(crate) async fn revoke(change: NamedChange) -> Result<Response, AdminApiErro
     let (grant, held_to) = target.await?;
     let revoke = Command::GrantRevoke { actor: change.actor.0.clone(), grant, expected: held_to };
     let context = Arc::clone(&change.context);
-    let before = context.replica.read(|state| Some(shown(&context, state, state.grant(&grant)?)));
+    let before =
+        context.replica.read(|state| Some(shown(&context, state, state.grants.get(&grant)?)));
     let revision = change.commit("revoke grant", &revoke, unknown, held_to).await?;
     // A team that has taken its servers out of a shared grant no longer sees that grant.
     match before {
-        Some(before) if context.replica.read(|state| state.grant(&grant).is_none()) => {
+        Some(before) if context.replica.read(|state| state.grants.get(&grant).is_none()) => {
             respond::object(
                 StatusCode::OK,
                 &api::Grant { status: GrantStatus::Revoked, ..before },
@@ -360,7 +361,7 @@ pub(crate) async fn set(
         }
     }
     context.probe.wait_until_applied().await;
-    let revision = context.replica.read(|state| state.grant(&grant.id).map(|it| it.revision));
+    let revision = context.replica.read(|state| state.grants.get(&grant.id).map(|it| it.revision));
     changed(change, &grant.id, revision.unwrap_or_default())
 }
 
@@ -438,7 +439,8 @@ pub(crate) async fn rotate(
 /// Responds with the grant after a change.
 fn changed(change: NamedChange, id: &GrantId, revision: u64) -> Result<Response, AdminApiError> {
     let context = &change.context;
-    let shown = |state: &ClusterState| state.grant(id).map(|grant| shown(context, state, grant));
+    let shown =
+        |state: &ClusterState| state.grants.get(id).map(|grant| shown(context, state, grant));
     let grant = context.replica.read(shown).ok_or_else(|| unknown(change.name))?;
     respond::object(StatusCode::OK, &grant, Some(revision))
 }
@@ -461,7 +463,7 @@ fn check_new(state: &ClusterState, new: &GrantNew) -> Result<(ServerId, String),
     checks::user(state, new.owner.as_deref())?;
     operations::check_binds(new.binding.as_ref())?;
     let server = servers::operations::find(state, &new.server)?;
-    if state.grant_by_label(&new.name).is_some() {
+    if state.grants.by_label(&new.name).is_some() {
         let name = new.name.clone();
         return Err(AdminApiError::GrantNameTaken { name });
     }
@@ -497,7 +499,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
     api::Grant {
         id: grant.id.0.iter().copied().map(char::from).collect(),
         name: grant.label.clone(),
-        server: state.server(&grant.server).map_or_else(|| server.clone(), |s| s.name.clone()),
+        server: state.servers.get(&grant.server).map_or_else(|| server.clone(), |s| s.name.clone()),
         policy: grant.policy.clone(),
         owner: grant.owner.clone(),
         expires: grant.expires.map(times::time),
@@ -518,7 +520,7 @@ pub(crate) fn shown(context: &AdminContext, state: &ClusterState, grant: &Grant)
             .map(|(prefix, part)| shown_server(context, state, &prefix, part))
             .collect(),
         parent: parent.map(|parent| parent.label.clone()),
-        binding: state.binding(&state.token_holder(grant).id).map(Into::into),
+        binding: state.senders.binding(&state.token_holder(grant).id).map(Into::into),
         issuer: state.token_holder(grant).issuer().map(str::to_owned),
         isolated: state.token_holder(grant).isolation().is_some(),
         requested_until: grant.requested().map(|access| times::time(access.until)),
@@ -534,7 +536,7 @@ fn shown_server(
     let status = list_status(&context.gateway, state, part);
     GrantServer {
         prefix: prefix.to_owned(),
-        server: state.server(&part.server).map(|it| it.name.clone()).unwrap_or_default(),
+        server: state.servers.get(&part.server).map(|it| it.name.clone()).unwrap_or_default(),
         policy: part.policy.clone(),
         grant_id: String::from_utf8_lossy(&part.id.0).into_owned(),
         tools: status.list.map(|(tools, _)| tools),

@@ -113,7 +113,7 @@ impl MyAccessCaller {
     fn set_holder(&self, state: &ClusterState) -> Option<SetHolder> {
         if let TicketHolder::Grant(id) = &self.holder {
             self.grants(state).first()?;
-            return state.holder_of(id).filter(|it| *it == SetHolder::Grant(*id));
+            return state.directory.holder_of(id).filter(|it| *it == SetHolder::Grant(*id));
         }
         Some(SetHolder::User(state.user_named(self.user(state)?)?.id))
     }
@@ -131,9 +131,10 @@ impl MyAccessCaller {
     fn grants<'s>(&self, state: &'s ClusterState) -> Vec<&'s Grant> {
         let mut own: Vec<_> = match &self.holder {
             TicketHolder::Grant(id) => {
-                let parts = state.grant(id).into_iter().flat_map(|grant| state.parts_of(grant));
+                let parts =
+                    state.grants.get(id).into_iter().flat_map(|grant| state.parts_of(grant));
                 let parts = parts.map(|(_, part)| part).filter(|part| part.is_part());
-                state.grant(id).into_iter().chain(parts).collect()
+                state.grants.get(id).into_iter().chain(parts).collect()
             }
             TicketHolder::Role(..) => Vec::new(),
             TicketHolder::User(_) if self.user(state).is_none() => Vec::new(),
@@ -241,7 +242,7 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
         (
             usage::shown(context, state, grant, now),
             keys.collect(),
-            grant.policy.as_ref().and_then(|name| Some(state.policy(name)?.text.clone())),
+            grant.policy.as_ref().and_then(|name| Some(state.policies.get(name)?.text.clone())),
             Vec::from_iter(state.guardrails_on(grant.server).iter().map(|it| it.text.clone())),
         )
     });
@@ -267,7 +268,7 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
 /// The `own:` credentials that a grant's server is called with.
 fn key_names(state: &ClusterState, grant: &Grant) -> Vec<String> {
     let route = if state.acting_user(grant).is_some() {
-        state.server(&grant.server).and_then(|server| Route::new(&server.upstream).ok())
+        state.servers.get(&grant.server).and_then(|server| Route::new(&server.upstream).ok())
     } else {
         None
     };

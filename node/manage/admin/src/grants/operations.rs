@@ -138,7 +138,7 @@ pub(crate) fn bind(
         certificate: certificate.transpose()?,
         networks: networks.collect::<Result<_, _>>()?,
     };
-    if state.binding(&grant).cloned().unwrap_or_default() == binding {
+    if state.senders.binding(&grant).cloned().unwrap_or_default() == binding {
         return Ok(None);
     }
     checks::version(state, SENDERS)?;
@@ -156,9 +156,9 @@ pub(crate) fn link(grant: GrantId, now: Micros) -> (Command, String) {
 /// Finds a grant by ID, or else the active grant with that name, or else the newest that had it.
 pub(crate) fn find<'s>(state: &'s State, text: &str) -> Result<&'s Grant, AdminApiError> {
     let id = text.as_bytes().try_into().ok().map(GrantId);
-    let newest = || state.grants_labelled(text).max_by_key(|grant| grant.created);
-    let found = id.and_then(|id| state.grant(&id));
-    let found = found.or_else(|| state.grant_by_label(text)).or_else(newest);
+    let newest = || state.grants.labelled(text).max_by_key(|grant| grant.created);
+    let found = id.and_then(|id| state.grants.get(&id));
+    let found = found.or_else(|| state.grants.by_label(text)).or_else(newest);
     found.ok_or_else(|| unknown(text.to_owned()))
 }
 

@@ -28,7 +28,7 @@ impl Planner<'_> {
             let Some((mut servers, expiry)) = servers.zip(expiry) else {
                 continue;
             };
-            let old = self.state.grant_by_label(name);
+            let old = self.state.grants.by_label(name);
             if old.is_none() && expiry.at <= self.context.now {
                 self.warn(format!("grant `{name}` is not created, because its date has passed"));
                 continue;
@@ -96,15 +96,15 @@ impl Planner<'_> {
     fn check_hook_policies(&mut self) {
         let state = self.state;
         let wanted = self.wanted;
-        let stored = state.sign_in_rules().map(|rules| rules.text.to_string());
+        let stored = state.sso_rules.get().map(|rules| rules.text.to_string());
         let sso = wanted.sso.as_ref().map(ToString::to_string).or(stored);
         let of_sso = sso.as_deref().map(hooks::sso_grants).unwrap_or_default();
         let mut uses = BTreeMap::new();
         for (server, policy) in of_sso.iter().filter(|(server, _)| self.is_hooks(server)) {
             uses.insert(policy, (server, vec!["policies", policy]));
         }
-        let hooks_servers = state.servers().filter(|server| server.upstream.is_hooks());
-        let granted = hooks_servers.flat_map(|server| state.grants_on(server.id));
+        let hooks_servers = state.servers.iter().filter(|server| server.upstream.is_hooks());
+        let granted = hooks_servers.flat_map(|server| state.grants.on_server(server.id));
         for grant in granted.filter(|grant| grant.revoked_at.is_none()) {
             let is_pruned = self.request.prune && export::is_active(grant, self.context.now);
             if let Some((policy, server)) =
@@ -125,7 +125,7 @@ impl Planner<'_> {
         for (policy, (server, path)) in uses {
             let mut puts = self.planned.commands.iter().filter_map(policies::operations::put_by);
             let planned = puts.find(|put| put.name == *policy).map(|put| &put.text);
-            if let Some(text) = planned.or_else(|| Some(&state.policy(policy)?.text)) {
+            if let Some(text) = planned.or_else(|| Some(&state.policies.get(policy)?.text)) {
                 self.at(&path, hooks::check_policy(server, policy, text));
             }
         }
@@ -293,7 +293,7 @@ impl Planner<'_> {
                 && (grant.has_token() || (self.request.prune && grant.is_of_sign_ins()))
                 && !wanted.grants.contains_key(&grant.label)
         };
-        let mut unlisted = Vec::from_iter(state.grants().filter(is_unlisted));
+        let mut unlisted = Vec::from_iter(state.grants.iter().filter(is_unlisted));
         unlisted.sort_by_cached_key(|grant| grant.label.as_str());
         for grant in unlisted {
             if grant.has_token()
@@ -307,7 +307,7 @@ impl Planner<'_> {
             }
             let own = state.parts_of(grant).map(|(_, part)| part);
             let own: Vec<_> = own.filter(|part| part.id == grant.id || part.is_part()).collect();
-            let mut servers = own.iter().filter_map(|part| state.server(&part.server));
+            let mut servers = own.iter().filter_map(|part| state.servers.get(&part.server));
             let keeps_server = servers.all(|one| {
                 wanted.servers.contains_key(&one.name)
                     || self.is_foreign(&TeamObject::Server(one.id))

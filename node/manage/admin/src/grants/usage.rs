@@ -41,9 +41,9 @@ pub(crate) async fn list(
     paging::respond(&context, |state| {
         let after = asked.page.after();
         let grants: Box<dyn Iterator<Item = &Grant>> = match &asked.name {
-            Some(name) => Box::new(state.grant_by_label(name).into_iter()),
+            Some(name) => Box::new(state.grants.by_label(name).into_iter()),
             None if asked.attention => Box::new(may_need_attention(state, now).into_iter()),
-            None => Box::new(state.grants_after(after)),
+            None => Box::new(state.grants.after_label(after)),
         };
         let grants = grants.filter(|grant| {
             grant.label.as_str() > after
@@ -82,21 +82,21 @@ const fn is_near(used: u64, max: u64) -> bool {
 /// counters to their grants is much cheaper than looking up the counters of every grant.
 fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
     let next_week = Micros(now.0.saturating_add(WEEK_US));
-    let mut grants = Vec::from_iter(state.grants_expiring(now, next_week));
+    let mut grants = Vec::from_iter(state.grants.expiring(now, next_week));
     let mut policies = BTreeSet::new();
     for account in accounts_near_a_limit(state, now) {
         match account {
-            Account::Grant(id) => grants.extend(state.grant(id)),
+            Account::Grant(id) => grants.extend(state.grants.get(id)),
             Account::Policy(name) => policies.extend([name.as_str()]),
-            Account::Server(server) => grants.extend(state.grants_on(*server)),
+            Account::Server(server) => grants.extend(state.grants.on_server(*server)),
             Account::Owner(name) => {
-                let later = state.grants_by_owner_from(UserKey::of(name));
+                let later = state.grants.by_owner_from(UserKey::of(name));
                 grants.extend(later.take_while(|grant| {
                     grant.owner.as_ref().is_some_and(|owner| UserKey::matches(owner, name))
                 }));
             }
             Account::Ownerless(id) => {
-                if let Some(grant) = state.grant(id) {
+                if let Some(grant) = state.grants.get(id) {
                     grants.extend(state.parts_of(grant).map(|(_, part)| part).chain([grant]));
                 }
             }
@@ -104,7 +104,7 @@ fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
     }
     if !policies.is_empty() {
         grants.extend(
-            state.grants().filter(|grant| {
+            state.grants.iter().filter(|grant| {
                 grant.policy.as_deref().is_some_and(|name| policies.contains(name))
             }),
         );
@@ -118,8 +118,8 @@ fn may_need_attention(state: &ClusterState, now: Micros) -> Vec<&Grant> {
 /// The accounts with a counter near the lowest `max` that any policy has for it.
 fn accounts_near_a_limit(state: &ClusterState, now: Micros) -> BTreeSet<&Account> {
     let mut lowest = BTreeMap::<Window, BTreeMap<String, u64>>::new();
-    for policy in state.policies() {
-        let namespace = Namespace::of_team(state.namespace_of_policy(&policy.name));
+    for policy in state.policies.iter() {
+        let namespace = Namespace::of_team(state.teams.namespace_of_policy(&policy.name));
         for limit in &policy.limits {
             let of_window = lowest.entry(limit.window).or_default();
             let max = of_window.entry(namespace.counter(&limit.counter)).or_insert(limit.max);
@@ -128,7 +128,7 @@ fn accounts_near_a_limit(state: &ClusterState, now: Micros) -> BTreeSet<&Account
     }
     // Comparing with the lowest of all spares most counters the lookup by name.
     let floor = lowest.values().flat_map(BTreeMap::values).copied().min().unwrap_or_default();
-    let near = state.counters().filter(|(key, used)| {
+    let near = state.counters.iter().filter(|(key, used)| {
         let max = || lowest.get(&key.window)?.get(key.counter.as_str());
         is_near(*used, floor) && now < key.end && max().is_some_and(|max| is_near(*used, *max))
     });

@@ -28,10 +28,10 @@ pub(super) async fn list(
     let all = context.replica.whole().read(|state| {
         let is_visible = |scope: &GuardrailScope| match scope {
             GuardrailScope::Team(name) if team.is_some() => team == Some(name),
-            GuardrailScope::Server(id) if team.is_some() => team == state.team_of_server(*id),
+            GuardrailScope::Server(id) if team.is_some() => team == state.teams.team_of_server(*id),
             GuardrailScope::All | GuardrailScope::Team(_) | GuardrailScope::Server(_) => true,
         };
-        let visible = state.guardrails().into_iter().filter_map(|(policy, mut scopes)| {
+        let visible = state.teams.guardrails().into_iter().filter_map(|(policy, mut scopes)| {
             scopes.retain(is_visible);
             if scopes.is_empty() { None } else { operations::shown(state, policy, &scopes).ok() }
         });
@@ -61,7 +61,7 @@ pub(super) async fn attach(
 ) -> Result<Response, AdminApiError> {
     let scopes = checked_scopes(&context, &policy, &config).await?;
     let (stored, version) =
-        context.replica.read(|state| (state.guardrails().remove(&*policy), state.version()));
+        context.replica.read(|state| (state.teams.guardrails().remove(&*policy), state.version()));
     let all = stored.into_iter().flatten().chain(scopes.iter().cloned()).collect();
     if version < RELEASE_1_2 {
         return replace(&context, &admin, &policy, all, unlisted).await;
@@ -80,9 +80,9 @@ async fn checked_scopes(
     submit::check_version(context, RELEASE_1_1)?;
     respond::catch_up(context).await?;
     context.replica.read(|state| {
-        let stored = state.policy(policy);
+        let stored = state.policies.get(policy);
         let stored = stored.ok_or_else(|| policies::operations::unknown(policy.to_owned()))?;
-        if state.team_of_policy(policy).is_some() {
+        if state.teams.team_of_policy(policy).is_some() {
             return Err(AdminApiError::TeamRule(TeamFault::TeamGuardrail));
         }
         operations::check_policy(policy, &stored.text)?;
@@ -122,9 +122,9 @@ async fn commit(
     command: Command,
     unlisted: Unlisted,
 ) -> Result<Response, AdminApiError> {
-    let (shown, detaches) = context
-        .replica
-        .read(|state| (operations::shown(state, policy, scopes), state.detaches(policy, scopes)));
+    let (shown, detaches) = context.replica.read(|state| {
+        (operations::shown(state, policy, scopes), state.teams.detaches(policy, scopes))
+    });
     let mut shown = shown?;
     let name = policy.to_owned();
     let wanted = scopes.clone();

@@ -22,7 +22,7 @@ pub(crate) fn check_policy(name: &str, text: &str) -> Result<(), AdminApiError> 
 
 /// Checks a policy's new text, if the policy is a guardrail.
 pub(crate) fn check_revision(state: &State, name: &str, text: &str) -> Result<(), AdminApiError> {
-    if state.is_guardrail(name) { check_policy(name, text) } else { Ok(()) }
+    if state.teams.is_guardrail(name) { check_policy(name, text) } else { Ok(()) }
 }
 
 pub(crate) fn scopes(
@@ -58,7 +58,7 @@ pub(crate) fn config<'a>(
 }
 
 pub(crate) fn stored_config(state: &State, scopes: &BTreeSet<GuardrailScope>) -> GuardrailConfig {
-    config(scopes, |id| state.server(id).map_or("", |server| &server.name))
+    config(scopes, |id| state.servers.get(id).map_or("", |server| &server.name))
 }
 
 /// What a guardrail cannot enforce on the hooks servers that it covers, now or later.
@@ -89,7 +89,7 @@ pub(crate) fn shown(
     scopes: &BTreeSet<GuardrailScope>,
 ) -> Result<AttachedGuardrail, AdminApiError> {
     let stored =
-        state.policy(policy).ok_or_else(|| policies::operations::unknown(policy.into()))?;
+        state.policies.get(policy).ok_or_else(|| policies::operations::unknown(policy.into()))?;
     Ok(AttachedGuardrail {
         policy: policy.to_owned(),
         applies_to: stored_config(state, scopes),

@@ -12,7 +12,7 @@ use crate::declarative::plan::Planner;
 use crate::{policies, servers};
 
 pub(crate) fn export(state: &State) -> Option<BTreeMap<String, GuardrailConfig>> {
-    let all = state.guardrails().into_iter();
+    let all = state.teams.guardrails().into_iter();
     let all =
         all.map(|(name, scopes)| (name.to_owned(), operations::stored_config(state, &scopes)));
     Some(BTreeMap::from_iter(all)).filter(|all| !all.is_empty())
@@ -21,7 +21,7 @@ pub(crate) fn export(state: &State) -> Option<BTreeMap<String, GuardrailConfig>>
 impl Planner<'_> {
     /// Call this after the teams, servers and policies are planned.
     pub(crate) fn guardrails(&mut self) {
-        let stored = self.state.guardrails();
+        let stored = self.state.teams.guardrails();
         let wanted = self.wanted.guardrails.as_ref();
         // Detach first, which makes room for the others.
         for name in stored.keys() {
@@ -67,7 +67,7 @@ impl Planner<'_> {
         self.policy(path, name);
         let mut puts = self.planned.commands.iter().filter_map(policies::operations::put_by);
         let planned = puts.find(|put| put.name == name).map(|put| &put.text);
-        let text = planned.or_else(|| Some(&self.state.policy(name)?.text))?.clone();
+        let text = planned.or_else(|| Some(&self.state.policies.get(name)?.text))?.clone();
         self.at(path, operations::check_policy(name, &text));
         Some(text)
     }

@@ -23,7 +23,7 @@ const KEYS_WAIT: Duration = Duration::from_secs(3);
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let issuers = |state: &ClusterState| Vec::from_iter(state.issuers().cloned());
+    let issuers = |state: &ClusterState| Vec::from_iter(state.issuers.iter().cloned());
     let all = context.replica.read(issuers);
     let all = Vec::from_iter(all.iter().map(|issuer| status(&context, issuer)));
     respond::object(StatusCode::OK, &all, None)
@@ -72,13 +72,13 @@ pub(crate) async fn put(
     JsonBody(config): JsonBody<IssuerConfig>,
 ) -> Result<Response, AdminApiError> {
     let revision = |state: &ClusterState, name: &str| {
-        Ok(((), state.issuer(name).map_or(0, |issuer| issuer.revision)))
+        Ok(((), state.issuers.get(name).map_or(0, |issuer| issuer.revision)))
     };
     let ((), held_to) = change.target(revision).await?;
     let context = &change.context;
     let name = &*change.name;
     let put = context.replica.read(|state| {
-        let others = state.issuers().filter(|other| other.name != name);
+        let others = state.issuers.iter().filter(|other| other.name != name);
         let others = others.map(|other| (&*other.name, operations::identity(&other.settings)));
         operations::check_distinct(&config, others)?;
         let has_grant = |grant: &str| state.issuer_grant(name, grant).is_some();

@@ -32,7 +32,7 @@ pub(super) fn identity(settings: &IssuerSettings) -> IssuerIdentity<'_> {
 }
 
 pub(super) fn find(state: &State, name: &str) -> Result<(Arc<TrustedIssuer>, u64), AdminApiError> {
-    let issuer = state.issuer(name).ok_or_else(|| unknown(shortened(name)))?;
+    let issuer = state.issuers.get(name).ok_or_else(|| unknown(shortened(name)))?;
     Ok((Arc::clone(issuer), issuer.revision))
 }
 
@@ -60,13 +60,13 @@ pub(crate) fn placeholder(state: &State, name: &str) -> Result<TokenHash, AdminA
 
 /// Rejects a server that no grant for an issuer could call. Calls check this again.
 pub(crate) fn check_server(state: &State, id: ServerId) -> Result<(), AdminApiError> {
-    let Some(server) = state.server(&id) else {
+    let Some(server) = state.servers.get(&id) else {
         return Ok(());
     };
     let is_personal = |one: &Reference| matches!(one, Reference::Own(_) | Reference::Exchange(_));
     let route = Route::new(&server.upstream);
     if route.is_ok_and(|route| route.references().any(is_personal))
-        || state.connector(&id).is_some_and(|it| it.each_owner)
+        || state.connectors.get(&id).is_some_and(|it| it.each_owner)
     {
         return Err(invalid(format!(
             "server `{}` needs a user's own credentials, which a grant for an issuer cannot use; \
@@ -111,7 +111,7 @@ pub(super) fn put(
     let (actor, name) = names;
     placeholder(state, name)?;
     let settings = settings(config)?;
-    let old = state.issuer(name);
+    let old = state.issuers.get(name);
     // A revoked grant must not block other changes.
     let is_new = |rule: &&IssuerRule| old.is_none_or(|old| !old.settings.rules.contains(rule));
     let mut added = settings.rules.iter().filter(is_new);

@@ -17,7 +17,7 @@ impl Planner<'_> {
         let wanted = self.wanted;
         let prune = self.request.prune;
         let unlisted = || {
-            let stored = state.issuers();
+            let stored = state.issuers.iter();
             stored.filter(|one| !wanted.issuers.contains_key(&one.name))
         };
         for stored in unlisted() {
@@ -52,9 +52,9 @@ impl Describer<'_> {
     pub(crate) fn issuer(&self, command: &IssuerCommand) -> PlanItem {
         match command {
             IssuerCommand::Put { name, settings, .. } => {
-                let old = self.state.issuer(name).map(|old| config(&old.settings));
+                let old = self.state.issuers.get(name).map(|old| config(&old.settings));
                 let mut item = compared("issuer", name, old.as_ref(), &config(settings));
-                item.widens = !self.state.narrows_issuer(command);
+                item.widens = !self.state.issuers.is_narrowed_by(command);
                 if item.widens && settings.usage == IssuerUse::IdJag {
                     let warning = "the holder of these keys can call as any SSO user and set their \
                                    groups; confirm that the keys are the identity provider's";

@@ -20,8 +20,9 @@ use crate::web::{problem, respond};
 pub(crate) async fn holds(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let all: Vec<HoldConfig> =
-        context.replica.read(|state| state.legal_holds().map(operations::hold_config).collect());
+    let all: Vec<HoldConfig> = context
+        .replica
+        .read(|state| state.legal_holds.iter().map(operations::hold_config).collect());
     respond::object(StatusCode::OK, &all, None)
 }
 
@@ -45,7 +46,7 @@ pub(crate) async fn release_hold(
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    if !context.replica.read(|state| state.legal_holds().any(|hold| hold.name == name)) {
+    if !context.replica.read(|state| state.legal_holds.iter().any(|hold| hold.name == name)) {
         return Err(AdminApiError::HoldUnknown(checks::shortened(&name)));
     }
     let actor = admin.0.clone();

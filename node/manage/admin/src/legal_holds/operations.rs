@@ -18,7 +18,7 @@ pub(crate) fn hold(
     checks::name("legal hold", &new.name)?;
     checks::reason(&new.reason)?;
     let wrong = |why: &str| Err(AdminApiError::Hold(why.to_owned()));
-    if state.legal_holds().any(|hold| hold.name == new.name) {
+    if state.legal_holds.iter().any(|hold| hold.name == new.name) {
         return wrong("a hold of this name exists; choose another name");
     }
     let times = || new.from_us.iter().chain(&new.until_us);
@@ -33,7 +33,7 @@ pub(crate) fn hold(
     // With a mistyped name, the hold would not stop the erasure of the user that was meant.
     let is_known = |user: &&String| {
         state.knows_user(user)
-            || !state.users_ever_named(user).is_empty()
+            || !state.directory.ever_named(user).is_empty()
             || state.grants_of_owner(user).next().is_some()
     };
     if let Some(user) = new.users.iter().find(|user| !is_known(user)) {
@@ -71,10 +71,10 @@ pub(crate) fn check_prunable(
     since: Micros,
     skips_exports: bool,
 ) -> Result<(), AdminApiError> {
-    if let Some((hold, _)) = state.earliest_hold().filter(|(_, from)| *from <= since) {
+    if let Some((hold, _)) = state.legal_holds.earliest().filter(|(_, from)| *from <= since) {
         return Err(AdminApiError::Held(hold.name.clone()));
     }
-    match state.slowest_export() {
+    match state.destinations.slowest_export() {
         Some(export) if export.position.oldest_needed < before && !skips_exports => {
             Err(AdminApiError::NotExported(export.name.clone()))
         }

@@ -11,7 +11,7 @@ use crate::declarative::items::{field_lines, item, unknown, weakening};
 
 pub(crate) fn change(state: &State, command: &LockCommand) -> PlanItem {
     let terms = |id| {
-        let lock = state.lock(id).map(|lock| field_lines(&shown(state, lock)));
+        let lock = state.locks.get(id).map(|lock| field_lines(&shown(state, lock)));
         lock.unwrap_or_else(|| vec!["the lock has expired or was removed".to_owned()])
     };
     match *command {

@@ -32,7 +32,7 @@ pub(super) async fn list(
     let now = respond::now(&context);
     let after = asked.parse_after(|id| LockId::parse(id).map(Some))?;
     paging::respond(&context, |state| {
-        let locks = state.locks(now).skip_while(|lock| Some(lock.terms.id) <= after);
+        let locks = state.locks.active(now).skip_while(|lock| Some(lock.terms.id) <= after);
         let is_found = |lock: &LockInfo| asked.finds([&lock.id, &lock.target, &lock.reason]);
         asked.list(
             locks,
@@ -80,7 +80,7 @@ pub(super) async fn add(
     problem::done(context.replica.commit(&add.into()).await?)?;
     let shown = context
         .replica
-        .read(|state| operations::shown(state, state.lock(lock.terms.id).unwrap_or(&lock)));
+        .read(|state| operations::shown(state, state.locks.get(lock.terms.id).unwrap_or(&lock)));
     respond::object(StatusCode::CREATED, &shown, None)
 }
 

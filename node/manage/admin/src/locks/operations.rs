@@ -47,8 +47,8 @@ pub(super) fn unseen_user<'a>(
     new: &'a NewLock,
 ) -> Result<Option<&'a str>, AdminApiError> {
     let is_unseen = |name: &&str| {
-        state.users_ever_named(name).is_empty()
-            && (new.unlisted || state.scim_user_for(name).is_some())
+        state.directory.ever_named(name).is_empty()
+            && (new.unlisted || state.scim.user_for(name).is_some())
     };
     let name = new.user.as_deref().filter(is_unseen);
     if name.is_some() {
@@ -100,13 +100,15 @@ pub(super) fn target(
 }
 
 fn server(state: &State, name: &str) -> Result<ServerId, AdminApiError> {
-    let by_id = || state.server(&ServerId(uuid::Uuid::try_parse(name).ok()?.into_bytes()));
-    let found = state.server_by_name(name).or_else(by_id).map(|server| server.id);
-    found.ok_or_else(|| unknown("server", name, state.servers().map(|it| &*it.name), "server list"))
+    let by_id = || state.servers.get(&ServerId(uuid::Uuid::try_parse(name).ok()?.into_bytes()));
+    let found = state.servers.by_name(name).or_else(by_id).map(|server| server.id);
+    found.ok_or_else(|| {
+        unknown("server", name, state.servers.iter().map(|it| &*it.name), "server list")
+    })
 }
 
 fn user(state: &State, name: &str) -> Result<UserId, AdminApiError> {
-    let known = || state.users().flat_map(|user| &user.names).map(|it| &**it);
+    let known = || state.directory.iter().flat_map(|user| &user.names).map(|it| &**it);
     let found = state.select_user(name).map(|user| user.id);
     found.map_err(|former_holders| {
         if !former_holders.is_empty() {
@@ -128,22 +130,25 @@ fn grant(state: &State, name: &str) -> Result<GrantId, AdminApiError> {
         // The audit log names a call's grant by its part, such as `anna/shop`.
         Some(grant) if grant.revoked_at.is_none() => Ok(state.whole_grant(grant.id)),
         Some(_) => invalid(format!("grant `{}` is revoked, so it makes no calls", shortened(name))),
-        None => {
-            Err(unknown("grant", name, state.grants_after("").map(|it| &*it.label), "grant list"))
-        }
+        None => Err(unknown(
+            "grant",
+            name,
+            state.grants.after_label("").map(|it| &*it.label),
+            "grant list",
+        )),
     }
 }
 
 /// The servers that the target's other selectors leave for its tool.
 fn servers_of(state: &State, target: &LockTarget) -> Result<Vec<ServerId>, AdminApiError> {
-    let grant = target.grant.and_then(|id| state.grant(&id));
-    let user = grant.map(|grant| state.grant_history(&grant.id).and_then(|it| it.user));
+    let grant = target.grant.and_then(|id| state.grants.get(&id));
+    let user = grant.map(|grant| state.directory.grant_history(&grant.id).and_then(|it| it.user));
     if target.user.is_some() && user.is_some_and(|user| user != target.user) {
         return invalid("the grant belongs to another user, so the lock would stop nothing");
     }
     let mut servers: Vec<ServerId> = match grant {
         Some(grant) => state.parts_of(grant).map(|(_, part)| part.server).collect(),
-        None => state.servers().map(|server| server.id).collect(),
+        None => state.servers.iter().map(|server| server.id).collect(),
     };
     servers.retain(|server| target.server.is_none_or(|it| it == *server));
     if target.server.is_some() && servers.is_empty() {
@@ -166,7 +171,7 @@ fn check_tool(
     let known = || {
         servers
             .iter()
-            .flat_map(|id| state.tools_of(*id))
+            .flat_map(|id| state.tools.of_server(*id))
             .map(|tool| &*tool.name)
             .chain(built_in.iter().copied())
     };
@@ -203,7 +208,7 @@ pub(super) fn find(
     id: &str,
     now: Micros,
 ) -> Result<(LockId, LockInfo), AdminApiError> {
-    let lock = LockId::parse(id).and_then(|id| state.lock(id));
+    let lock = LockId::parse(id).and_then(|id| state.locks.get(id));
     let lock = lock.filter(|lock| lock.is_active(now));
     let lock = lock.ok_or_else(|| AdminApiError::LockUnknown(shortened(id)))?;
     Ok((lock.terms.id, shown(state, lock)))
@@ -224,6 +229,6 @@ pub(super) fn shown(state: &State, StoredLock { terms, placed }: &StoredLock) ->
         author_label: Some(state.shown_actor(&terms.author)),
         placed: times::time(*placed),
         expires: terms.until.map(times::time),
-        has_ended: state.lock(terms.id).is_some() && !state.is_lock_effective(terms.id),
+        has_ended: state.locks.get(terms.id).is_some() && !state.is_lock_effective(terms.id),
     }
 }

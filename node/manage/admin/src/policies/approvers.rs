@@ -21,7 +21,7 @@ pub(crate) fn warnings_for(context: &AdminContext, policy: &Policy, text: &str) 
 /// The policy's own warnings, and those that depend on the cluster. `text` is its source.
 pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Finding> {
     let mut all = findings(policy.warnings());
-    for name in policy.checks().into_iter().filter(|name| state.external_check(name).is_none()) {
+    for name in policy.checks().into_iter().filter(|name| state.checks.get(name).is_none()) {
         let message = format!("no check is named `{name}`, so the calls that need it are denied");
         let found = finding(text, name, message, "see `tollbook check add`");
         all.push(Finding { code: WARN_NO_CHECK.to_owned(), ..found });
@@ -29,7 +29,7 @@ pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Findin
     if policy.approver_lists().is_empty() {
         return all;
     }
-    let active = state.staff().filter(|it| state.now() < it.expires);
+    let active = state.roles.iter().filter(|it| state.now() < it.expires);
     let approvers = active.filter(|it| state.is_any_approver(&it.user)).map(|it| &*it.user);
     let approvers = Vec::from_iter(approvers.filter(|user| !state.is_shut_out(user, state.now())));
     let groups = Vec::from_iter(approvers.iter().filter_map(|it| state.groups_of(it)).flatten());
@@ -51,7 +51,7 @@ pub(crate) fn warnings(state: &State, policy: &Policy, text: &str) -> Vec<Findin
             warn(group, message, "members need the role, and a sign-in or a mapped SCIM group");
         }
         let is_webhook = |name: &&String| {
-            state.destinations().any(|it| it.name == **name && it.settings.kind.is_webhook())
+            state.destinations.iter().any(|it| it.name == **name && it.settings.kind.is_webhook())
         };
         if let Some(name) = list.notify.as_ref().filter(|name| !is_webhook(name)) {
             let message = format!("no destination `{}` takes notifications", name.escape_debug());

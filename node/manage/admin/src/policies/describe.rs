@@ -29,7 +29,7 @@ pub(crate) struct PolicyTexts<'a> {
 impl<'a> PolicyTexts<'a> {
     pub(crate) fn new(state: &'a State, changes: &[StateChange<'a>]) -> Self {
         let puts = changes.iter().filter_map(|change| change.policy_put());
-        let used_by_sso = state.sign_in_rules().map(|rules| sso_policies(&rules.text));
+        let used_by_sso = state.sso_rules.get().map(|rules| sso_policies(&rules.text));
         let mut used = used_by_sso.unwrap_or_default();
         used.extend(changes.iter().copied().flat_map(given_by));
         Self {
@@ -52,15 +52,15 @@ impl<'a> PolicyTexts<'a> {
         // A policy decides nothing until a grant, an SSO rule or a guardrail names it. A team's
         // view lacks only central policies.
         let is_used = self.used.contains(&put.name)
-            || self.state.is_guardrail(&put.name)
-            || self.state.grants_with_policy(&put.name).next().is_some();
+            || self.state.teams.is_guardrail(&put.name)
+            || self.state.grants.with_policy(&put.name).next().is_some();
         item.widens = is_used && (widens || differences.is_empty());
         self.attach(&mut item, &put.name);
         item
     }
 
     fn removal(&self, name: &str) -> PlanItem {
-        let shadow = self.state.shadow(name).map(|_| "its shadow is removed too".to_owned());
+        let shadow = self.state.shadows.get(name).map(|_| "its shadow is removed too".to_owned());
         item(Remove, "policy", name, Vec::from_iter(shadow))
     }
 
@@ -71,7 +71,7 @@ impl<'a> PolicyTexts<'a> {
             PolicyChange::Remove(name) => self.removal(name),
             PolicyChange::PutShadow { name, text } => {
                 let differences = operations::compare(self.afterwards(name).as_deref(), text);
-                let action = self.state.shadow(name).map_or(Add, |_| Change);
+                let action = self.state.shadows.get(name).map_or(Add, |_| Change);
                 PlanItem {
                     widens: false,
                     documents: [(format!("{kind} {name}"), formatted(text))].into(),

@@ -30,14 +30,14 @@ pub(crate) async fn revision(
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Response, AdminApiError> {
     let found = context.replica.read(|state| {
-        let policy = state.policy(&name)?;
+        let policy = state.policies.get(&name)?;
         let revision = revision.parse().ok()?;
         let (digest, text) = if policy.revision == revision {
             (policy.digest, &*policy.text)
         } else {
             (
                 policy.past.iter().find(|past| past.revision == revision)?.digest,
-                state.former_text(&name, revision)?,
+                state.policy_history.former_text(&name, revision)?,
             )
         };
         Some(PolicyText { digest: hex(&digest.0), text: text.to_owned() })
@@ -100,7 +100,7 @@ pub(crate) async fn run_replay(
         format!("policy={name}&draft={}&since={}", hex(&put.digest.0), since.0),
     )
     .await?;
-    if context.replica.read(|state| state.policy(&name).is_none()) {
+    if context.replica.read(|state| state.policies.get(&name).is_none()) {
         return Err(AdminApiError::PolicyUnknown { name });
     }
     let abandoned = context.gateway.health.stopping.child_token();

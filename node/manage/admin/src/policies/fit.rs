@@ -105,7 +105,7 @@ impl PolicyFit {
             }
         }
         servers.first()?;
-        Some(Self::of(after, policy, &after.policy(policy)?.text, &servers, None, options))
+        Some(Self::of(after, policy, &after.policies.get(policy)?.text, &servers, None, options))
     }
 
     /// A guardrail that applies in `scopes`. `None` if it gains none of them.
@@ -116,13 +116,13 @@ impl PolicyFit {
         scopes: &BTreeSet<GuardrailScope>,
         options: &FitOptions,
     ) -> Option<Self> {
-        let former = before.guardrails().remove(policy).unwrap_or_default();
+        let former = before.teams.guardrails().remove(policy).unwrap_or_default();
         scopes.difference(&former).next()?;
         let servers = servers_in(after, scopes);
         // More servers cannot make a rule match less, so its rules are new only on other servers.
         let stays = !servers_in(before, &former).is_disjoint(&servers);
-        let active = if stays { before.policy(policy).map(|it| &*it.text) } else { None };
-        Some(Self::of(after, policy, &after.policy(policy)?.text, &servers, active, options))
+        let active = if stays { before.policies.get(policy).map(|it| &*it.text) } else { None };
+        Some(Self::of(after, policy, &after.policies.get(policy)?.text, &servers, active, options))
     }
 
     pub(crate) fn unless_refused(self) -> Result<Self, AdminApiError> {

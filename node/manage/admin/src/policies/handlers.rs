@@ -26,8 +26,9 @@ use crate::{guardrails, teams};
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let policies =
-        context.replica.read(|state| Vec::from_iter(state.policies().map(|one| shown(state, one))));
+    let policies = context
+        .replica
+        .read(|state| Vec::from_iter(state.policies.iter().map(|one| shown(state, one))));
     respond::object(StatusCode::OK, &policies, None)
 }
 
@@ -36,7 +37,7 @@ pub(crate) async fn show(
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
     let found = context.replica.read(|state| {
-        let policy = state.policy(&name)?;
+        let policy = state.policies.get(&name)?;
         Some(api::Policy {
             text: Some(policy.text.clone()),
             past: past(state, policy),
@@ -72,7 +73,7 @@ pub(crate) async fn read(
     request: Request,
 ) -> Result<(PolicyPut, tollbook_policy::Policy), AdminApiError> {
     checks::name("policy", name)?;
-    if context.replica.read(|state| state.policy(name).is_none()) {
+    if context.replica.read(|state| state.policies.get(name).is_none()) {
         teams::operations::check_new_name(context.replica.team(), name)?;
     }
     let limits = &context.gateway.limits;
@@ -106,7 +107,7 @@ pub(crate) async fn fit(
     let text = put.text.clone();
     let options = FitOptions::new(context, unlisted);
     fit::on_state(context, move |state| {
-        let active = state.policy(&name).map(|policy| &*policy.text);
+        let active = state.policies.get(&name).map(|policy| &*policy.text);
         PolicyFit::of_revision(state, &name, &text, active, &options)
     })
     .await
@@ -136,7 +137,7 @@ async fn put(
     let mut warnings = super::approvers::warnings_for(&change.context, &policy, &put.text);
     let digest = hex(&put.digest.0);
     let target = change.target(|state, name| {
-        let revision = state.policy(name).map_or(0, |policy| policy.revision);
+        let revision = state.policies.get(name).map_or(0, |policy| policy.revision);
         Ok((revision, revision))
     });
     let (revision, held_to) = target.await?;
@@ -179,7 +180,7 @@ async fn put(
 
 pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
     let target = change.target(|state, name| {
-        let policy = state.policy(name).ok_or_else(|| unknown(name.to_owned()))?;
+        let policy = state.policies.get(name).ok_or_else(|| unknown(name.to_owned()))?;
         Ok((shown(state, policy), policy.revision))
     });
     let (policy, held_to) = target.await?;
@@ -203,14 +204,15 @@ fn shown(state: &ClusterState, policy: &Policy) -> api::Policy {
         revision: policy.revision,
         digest: hex(&policy.digest.0),
         applied: times::time(policy.applied),
-        author: state.policy_author(&policy.name, policy.revision).map(str::to_owned),
+        author: state.policy_history.author(&policy.name, policy.revision).map(str::to_owned),
         author_label: state
-            .policy_author(&policy.name, policy.revision)
+            .policy_history
+            .author(&policy.name, policy.revision)
             .map(|it| state.shown_actor(it)),
-        shadow: state.shadow(&policy.name).map(|it| hex(&it.digest.0)),
+        shadow: state.shadows.get(&policy.name).map(|it| hex(&it.digest.0)),
         text: None,
         past: Vec::new(),
-        team: state.team_of_policy(&policy.name).map(str::to_owned),
+        team: state.teams.team_of_policy(&policy.name).map(str::to_owned),
     }
 }
 
@@ -219,9 +221,10 @@ fn past(state: &ClusterState, policy: &Policy) -> Vec<api::PolicyRevision> {
         revision: one.revision,
         digest: hex(&one.digest.0),
         applied: times::time(one.applied),
-        author: state.policy_author(&policy.name, one.revision).map(str::to_owned),
+        author: state.policy_history.author(&policy.name, one.revision).map(str::to_owned),
         author_label: state
-            .policy_author(&policy.name, one.revision)
+            .policy_history
+            .author(&policy.name, one.revision)
             .map(|it| state.shown_actor(it)),
     });
     all.collect()

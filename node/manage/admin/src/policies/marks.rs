@@ -20,7 +20,7 @@ async fn lost(context: &AdminContext) -> Result<Vec<LostMark>, AdminApiError> {
     respond::catch_up(context).await?;
     let now = respond::now(context);
     let shown = |(name, until): (&str, _)| LostMark { name: name.to_owned(), until: time(until) };
-    Ok(context.replica.read(|state| state.lost_marks(now).map(shown).collect()))
+    Ok(context.replica.read(|state| state.recovery.lost_marks(now).map(shown).collect()))
 }
 
 pub(super) async fn list(

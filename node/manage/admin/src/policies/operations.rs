@@ -73,7 +73,7 @@ pub(crate) fn put_by(command: &Command) -> Option<&PolicyPut> {
 
 /// The text of a policy's active revision.
 pub(crate) fn active(state: &State, name: &str) -> Option<String> {
-    state.policy(name).map(|old| old.text.clone())
+    state.policies.get(name).map(|old| old.text.clone())
 }
 
 /// The differences between the active revision, if there is one, and a draft.
@@ -92,21 +92,21 @@ pub(crate) fn compare(old: Option<&str>, draft: &str) -> Vec<PolicyDifference> {
 
 /// Classifies a new revision for two-person approval. Parsing takes milliseconds.
 pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
-    let Some((digest, old)) = state.policy(&put.name).map(|it| (it.digest, &it.text)) else {
+    let Some((digest, old)) = state.policies.get(&put.name).map(|it| (it.digest, &it.text)) else {
         return ChangeKind::Change;
     };
     let Some((old, new)) = parsed(old).zip(parsed(&put.text)) else {
         return ChangeKind::Change;
     };
     // SSO rules create grants without approval, for any server that they name.
-    let is_of_sso = state.sso_rule_targets().any(|(_, policy)| policy == put.name);
-    let grants = state.grants_with_policy(&put.name);
+    let is_of_sso = state.sso_rules.targets().any(|(_, policy)| policy == put.name);
+    let grants = state.grants.with_policy(&put.name);
     let mut servers = BTreeSet::from_iter(grants.map(|grant| grant.server));
     if is_of_sso {
-        servers.extend(state.servers().map(|server| server.id));
+        servers.extend(state.servers.iter().map(|server| server.id));
     }
     // A guardrail's check gets a result after a central policy's redactions, and before a team's.
-    let is_central = state.team_of_policy(&put.name).is_none();
+    let is_central = state.teams.team_of_policy(&put.name).is_none();
     let guarded = if is_central { Vec::from_iter(servers.iter()) } else { Vec::new() };
     let guardrails = guarded.into_iter().flat_map(|id| state.guardrails_on(*id));
     let guardrails = BTreeMap::from_iter(guardrails.map(|it| (&it.name, &it.text)));
@@ -117,7 +117,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
         return ChangeKind::Change;
     }
     let named = only_restricts(old.root(), new.root());
-    let is_listed = |tool: &String| servers.iter().all(|id| state.tool(*id, tool).is_some());
+    let is_listed = |tool: &String| servers.iter().all(|id| state.tools.get(*id, tool).is_some());
     if state.version() >= LOCKS && named.is_some_and(|tools| tools.iter().all(is_listed)) {
         ChangeKind::Restricting(digest)
     } else {
@@ -139,6 +139,6 @@ pub(crate) fn unknown(name: String) -> AdminApiError {
 
 /// Rejects the name of a policy that does not exist.
 pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
-    let policy = state.policy(name);
+    let policy = state.policies.get(name);
     policy.map(drop).ok_or_else(|| unknown(name.to_owned()))
 }

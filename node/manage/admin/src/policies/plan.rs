@@ -21,7 +21,7 @@ impl Planner<'_> {
             let Some(text) = self.policy_text("policies", name, wanted) else {
                 continue;
             };
-            let stored = self.state.policy(name);
+            let stored = self.state.policies.get(name);
             if stored.is_some_and(|old| old.text.trim() == text.trim()) {
                 continue;
             }
@@ -84,7 +84,7 @@ impl Planner<'_> {
     }
 
     pub(crate) fn unlisted_policies(&mut self) {
-        for policy in self.state.policies() {
+        for policy in self.state.policies.iter() {
             let is_foreign = self.is_foreign(&TeamObject::Policy(policy.name.clone()));
             if !self.wanted.policies.contains_key(&policy.name) && !is_foreign {
                 let remove = Command::PolicyRemove {
@@ -102,7 +102,8 @@ impl Planner<'_> {
         let Some(wanted) = &self.wanted.shadows else {
             return;
         };
-        let mut remaining = BTreeMap::from_iter(self.state.shadows().map(|one| (&*one.name, one)));
+        let mut remaining =
+            BTreeMap::from_iter(self.state.shadows.iter().map(|one| (&*one.name, one)));
         remaining.retain(|name, _| !self.is_foreign(&TeamObject::Policy((*name).to_owned())));
         // A shadow is removed automatically when its text becomes the active policy.
         for put in self.planned.commands.iter().filter_map(operations::put_by) {

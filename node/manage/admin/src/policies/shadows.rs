@@ -34,7 +34,7 @@ async fn stored(context: &AdminContext, name: &str) -> Result<ShadowPolicy, Admi
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         operations::check_exists(state, name)?;
-        state.shadow(name).cloned().ok_or_else(|| no_shadow(name.to_owned()))
+        state.shadows.get(name).cloned().ok_or_else(|| no_shadow(name.to_owned()))
     })
 }
 
@@ -42,7 +42,7 @@ async fn shown(context: &AdminContext, name: &str) -> Result<Shadow, AdminApiErr
     let shadow = stored(context, name).await?;
     let active = context.replica.read(|state| operations::active(state, name));
     let is_newer = |policy: &Policy| policy.applied > shadow.applied;
-    let outdated = context.replica.read(|state| state.policy(name).is_some_and(is_newer));
+    let outdated = context.replica.read(|state| state.policies.get(name).is_some_and(is_newer));
     let label = context.replica.read(|state| state.shown_actor(&shadow.author));
     respond::blocking(move || Shadow {
         outdated,

@@ -85,21 +85,23 @@ fn guardrails_for(
             .read(|state| Ok::<_, AdminApiError>(servers::operations::find(state, server)?.id))
     };
     let server = server.map(find).transpose()?;
-    let own = context.replica.read(|state| state.team_of_policy(name).map(str::to_owned));
+    let own = context.replica.read(|state| state.teams.team_of_policy(name).map(str::to_owned));
     let own = own.or_else(|| context.replica.team().map(str::to_owned));
     Ok(context.replica.whole().read(|state| {
-        let team = server.map_or(own, |id| state.team_of_server(id).map(str::to_owned));
+        let team = server.map_or(own, |id| state.teams.team_of_server(id).map(str::to_owned));
         let scopes = [
             Some(GuardrailScope::All),
             team.map(GuardrailScope::Team),
             server.map(GuardrailScope::Server),
         ];
         let is_draft = |policy: &str| policy == name && context.replica.team().is_none();
-        let all = state.guardrails().into_iter().filter(|(policy, attached)| {
+        let all = state.teams.guardrails().into_iter().filter(|(policy, attached)| {
             !is_draft(policy) && scopes.iter().flatten().any(|scope| attached.contains(scope))
         });
-        all.filter_map(|(policy, _)| Some((policy.to_owned(), state.policy(policy)?.text.clone())))
-            .collect()
+        all.filter_map(|(policy, _)| {
+            Some((policy.to_owned(), state.policies.get(policy)?.text.clone()))
+        })
+        .collect()
     }))
 }
 

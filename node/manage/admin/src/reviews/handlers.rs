@@ -59,7 +59,8 @@ pub(crate) async fn list(
 ) -> Result<Response, AdminApiError> {
     let unused_before = respond::ago(&context, asked.unused_for.as_deref().unwrap_or("90d"))?;
     respond::catch_up(&context).await?;
-    let is_restored = |state: &ClusterState| state.genesis().is_some_and(|it| it.prior.is_some());
+    let is_restored =
+        |state: &ClusterState| state.cluster.genesis().is_some_and(|it| it.prior.is_some());
     let usage = UsageWindow {
         unused_before,
         is_current: wait_for_counts(&context).await,
@@ -89,7 +90,7 @@ fn page(
     for _ in 0..PAGE_TURNS {
         let next = context.replica.read(|state| {
             let mut last = None;
-            for grant in state.grants_after(&after).take(TURN_GRANTS) {
+            for grant in state.grants.after_label(&after).take(TURN_GRANTS) {
                 // A fingerprint covers terms that a team's view lacks, such as a central policy.
                 items.extend(match context.replica.team() {
                     Some(_) => context
@@ -100,7 +101,7 @@ fn page(
                 });
                 last = Some(&grant.label);
             }
-            last.filter(|last| state.grants_after(last).next().is_some()).cloned()
+            last.filter(|last| state.grants.after_label(last).next().is_some()).cloned()
         });
         match next {
             Some(next) => after = next,

@@ -26,7 +26,7 @@ pub(super) fn find(
         return others.get(row).cloned();
     };
     let id = GrantId(*rest.as_bytes().first_chunk()?);
-    ReviewItem::of_grant(state, state.grant(&id)?, now).filter(|item| item.shown.row == row)
+    ReviewItem::of_grant(state, state.grants.get(&id)?, now).filter(|item| item.shown.row == row)
 }
 
 /// The command that removes this row's access and no other. The error says what to do instead.
@@ -37,7 +37,7 @@ pub(super) fn removal(
 ) -> Result<Command, &'static str> {
     let actor = actor.to_owned();
     let command = match access {
-        ReviewedAccess::Grant(id) => match state.grant(id) {
+        ReviewedAccess::Grant(id) => match state.grants.get(id) {
             Some(grant) if grant.has_token() && state.parts_of(grant).nth(1).is_some() => {
                 let server = grant.server;
                 let grant = grant.id;

@@ -87,7 +87,7 @@ impl ReviewItem {
             name: grant.label.clone(),
             owner: grant.owner.clone(),
             issuer: state.token_holder(grant).issuer().map(str::to_owned),
-            server: Some(state.server(&grant.server)?.name.clone()),
+            server: Some(state.servers.get(&grant.server)?.name.clone()),
             policy: grant.policy.clone(),
             expires: grant.expires.or_else(|| Some(grant.requested()?.until)).map(time),
             request: grant
@@ -98,7 +98,7 @@ impl ReviewItem {
         };
         Some(Self {
             usable_from: grant.not_before.max(Some(grant.created)),
-            team: state.team_of_server(grant.server).map(str::to_owned),
+            team: state.teams.team_of_server(grant.server).map(str::to_owned),
             ..Self::new(state, ReviewedAccess::Grant(grant.id), shown)?
         })
     }
@@ -164,7 +164,7 @@ impl ReviewItem {
     pub(super) fn benefits(&self, state: &State, user: &str) -> bool {
         let (groups, users) = &self.named;
         let claimed = state.sso_user(user).into_iter().flat_map(|it| &it.groups);
-        let provisioned = state.provisioned_groups(user).unwrap_or_default();
+        let provisioned = state.scim.provisioned_groups(user).unwrap_or_default();
         state.is_own_access(user, &self.access)
             || users.iter().any(|named| state.may_be_named(user, named))
             || claimed.chain(&provisioned).any(|own| groups.contains(own))
@@ -225,8 +225,8 @@ fn owner_flags(state: &State, owner: Option<&str>) -> Vec<String> {
         return vec!["ownerless".to_owned()];
     };
     let flags = [
-        ("suspended", state.is_suspended(owner)),
-        ("not_provisioned", state.is_unprovisioned(owner)),
+        ("suspended", state.scim.is_suspended(owner)),
+        ("not_provisioned", state.scim.is_unprovisioned(owner)),
         ("scim_refused", state.has_scim_refusal(owner)),
     ];
     flags.into_iter().filter(|(_, applies)| *applies).map(|(flag, _)| flag.to_owned()).collect()
@@ -237,9 +237,9 @@ pub(super) fn roles_and_rules(
     state: &State,
     now: Micros,
 ) -> Result<Vec<ReviewItem>, AdminApiError> {
-    let roles = state.staff().filter(|staff| now < staff.expires);
+    let roles = state.roles.iter().filter(|staff| now < staff.expires);
     let mut items = Vec::from_iter(roles.filter_map(|staff| ReviewItem::of_role(state, staff)));
-    let Some(rules) = state.sign_in_rules() else {
+    let Some(rules) = state.sso_rules.get() else {
         return Ok(items);
     };
     let rules: ReviewedRules =
@@ -265,7 +265,7 @@ pub(super) fn roles_and_rules(
 /// own row only for the hours after a sign-in.
 fn role_members(state: &State, rules: &[ReviewedRule]) -> BTreeMap<usize, Vec<String>> {
     let mut members = BTreeMap::<usize, Vec<String>>::new();
-    for user in state.sso_users().filter(|user| !user.removed) {
+    for user in state.sso_users.iter().filter(|user| !user.removed) {
         let matches = |rule: &ReviewedRule| {
             rule.owners.iter().flatten().any(|named| state.is_same_user(named, &user.owner))
                 || rule.groups.iter().flatten().any(|named| user.groups.contains(named))

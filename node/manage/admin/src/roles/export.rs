@@ -7,7 +7,7 @@ use tollbook_state::command::FurtherRole;
 use tollbook_state::command::RoleAssignment;
 
 pub(crate) fn assigned_roles(state: &State) -> impl Iterator<Item = &RoleAssignment> {
-    state.staff().filter(|one| !state.is_sso_role(&one.user))
+    state.roles.iter().filter(|one| !state.is_sso_role(&one.user))
 }
 
 pub(crate) fn role(

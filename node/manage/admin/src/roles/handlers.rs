@@ -36,7 +36,7 @@ pub(crate) async fn list(
     QueryParams(asked): QueryParams<PageParams>,
 ) -> Result<Response, AdminApiError> {
     paging::respond(&context, |state| {
-        let roles = state.roles_after(asked.after().to_owned());
+        let roles = state.roles.after(asked.after().to_owned());
         let roles = roles.filter(|role| asked.finds([&role.user]));
         asked.list(roles, |role| role.user.clone(), |role| Some(shown(state, role)))
     })
@@ -94,7 +94,8 @@ pub(crate) async fn rotate(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let passes_alone = context.replica.read(|state| {
-        state.two_person() == TwoPersonMode::Everything && state.is_same_user(&admin.0, &user)
+        state.changes.two_person_mode() == TwoPersonMode::Everything
+            && state.is_same_user(&admin.0, &user)
     });
     if passes_alone {
         check_role_token(&bearer, &headers)?;

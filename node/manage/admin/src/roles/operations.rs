@@ -111,11 +111,11 @@ pub(crate) fn next_token(
 ) -> Result<(TokenHash, Option<String>), AdminApiError> {
     if let Some(hex) = given {
         let hash = tollbook_audit::unhex(hex.trim()).map(TokenHash);
-        let hash = hash.filter(|hash| state.roles_with_token(*hash).next().is_none());
+        let hash = hash.filter(|hash| state.roles.with_token(*hash).next().is_none());
         return Ok((hash.ok_or(AdminApiError::TokenHash)?, None));
     }
     let is_own = state.role_assignment_of(actor).is_some() && state.is_same_user(actor, user);
-    if !is_own && state.two_person() == TwoPersonMode::Everything {
+    if !is_own && state.changes.two_person_mode() == TwoPersonMode::Everything {
         return Ok((no_token()?, None));
     }
     let token = new_token()?;

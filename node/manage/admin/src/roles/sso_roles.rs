@@ -62,7 +62,7 @@ pub(crate) async fn keep_confirmed(context: Arc<AdminContext>) {
     while !health.stops_within(CHECK_EVERY).await {
         let now = respond::now(&context);
         let active = |state: &State| {
-            let all = state.staff().filter(|one| now < one.expires);
+            let all = state.roles.iter().filter(|one| now < one.expires);
             Vec::from_iter(all.filter(|one| state.is_sso_role(&one.user)).cloned())
         };
         for staff in context.replica.read(active) {

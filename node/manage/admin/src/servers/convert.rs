@@ -298,7 +298,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
     let expiry = connection_expiry(state, &server.id).map(|end| end.warning(&server.name));
     let is_mcp = !upstream.is_hooks();
     api::Server {
-        team: state.team_of_server(server.id).map(str::to_owned),
+        team: state.teams.team_of_server(server.id).map(str::to_owned),
         guardrails: match context.replica.team() {
             Some(_) => context.replica.whole().read(|whole| guardrail_names(whole, server)),
             None => guardrail_names(state, server),
@@ -317,7 +317,7 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         sign_in: context.broker.sso.url.as_ref().map(|url| {
             if is_mcp { format!("{url}/mcp/{}", server.name) } else { format!("{url}/hooks/") }
         }),
-        oauth: state.connector(&server.id).map(|one| connection(state, server, one)),
+        oauth: state.connectors.get(&server.id).map(|one| connection(state, server, one)),
         headers: list(upstream.headers()),
         transport: transport(upstream),
         networks: upstream.networks().to_vec(),
@@ -326,8 +326,8 @@ pub(super) fn shown(context: &AdminContext, state: &State, server: &Server) -> a
         sign_requests: upstream.signs_requests(),
         client_certificate: upstream.client_certificate().map(str::to_owned),
         plain_http: upstream.plain_http().is_some(),
-        on_change: is_mcp.then(|| state.inventory(server.id).on_change),
-        tools: state.tools_of(server.id).count(),
+        on_change: is_mcp.then(|| state.tools.inventory(server.id).on_change),
+        tools: state.tools.of_server(server.id).count(),
         held: held(state, server.id),
         rejected: rejected(state, server.id),
         revision: server.revision,
@@ -350,7 +350,7 @@ const fn transport(upstream: &Upstream) -> api::Transport {
 
 fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAuthConnection {
     let tokens = state.credential(None, &server_tokens(&server.id));
-    let status = match tokens.map(|tokens| state.lease(&tokens.id)) {
+    let status = match tokens.map(|tokens| state.connectors.lease(&tokens.id)) {
         _ if server.upstream.url() != Some(&connector.url) => "signed_out",
         _ if connector.each_owner => "each_owner",
         Some(None) => "connected",
@@ -370,13 +370,17 @@ fn connection(state: &State, server: &Server, connector: &Connector) -> api::OAu
 }
 
 pub(super) fn held(state: &State, server: ServerId) -> usize {
-    state.pins_of(server).filter(|tool| state.is_quarantined(tool)).count()
+    state.tools.pins_of(server).filter(|tool| state.is_quarantined(tool)).count()
 }
 
 fn rejected(state: &State, server: ServerId) -> usize {
-    let held = state.pins_of(server).filter(|tool| state.is_quarantined(tool));
-    held.filter(|tool| state.awaited(tool).is_some_and(|it| state.is_rejected(server, it.hash)))
-        .count()
+    let held = state.tools.pins_of(server).filter(|tool| state.is_quarantined(tool));
+    held.filter(|tool| {
+        state
+            .pending_definition(tool)
+            .is_some_and(|it| state.annotations.is_rejected(server, it.hash))
+    })
+    .count()
 }
 
 fn guardrail_names(state: &State, server: &Server) -> Vec<String> {

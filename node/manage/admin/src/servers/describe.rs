@@ -19,8 +19,8 @@ use crate::declarative::items::{compared, item};
 /// Any change to a server's definition counts as widening, because the definition decides where
 /// credentials are sent.
 pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> PlanItem {
-    let old = state.server(&put.server);
-    let old_mode = state.inventory(put.server);
+    let old = state.servers.get(&put.server);
+    let old_mode = state.tools.inventory(put.server);
     let mode = mode.unwrap_or(old_mode.on_change);
     let old_mode = old_mode.on_change;
     let shown = |upstream, mode| with_limits_in_words(&convert::config(upstream, mode));
@@ -28,14 +28,14 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
     let after = shown(&put.upstream, mode);
     let mut item = compared("server", &put.name, before.as_ref(), &after);
     // Nobody reaches a new server until a grant names it, but SSO rules refer to servers by name.
-    item.widens = state.sso_rule_targets().any(|(server, _)| server == put.name);
+    item.widens = state.sso_rules.targets().any(|(server, _)| server == put.name);
     if let Some(old) = old {
         let trust = |mode| OnChange::ALL.iter().position(|one| *one == mode);
         item.widens = old.upstream != put.upstream || trust(mode) > trust(old_mode);
         if trust(mode) > trust(old_mode) {
             // The new mode can accept these quarantined definitions without a review.
-            for tool in state.pins_of(put.server) {
-                for definition in state.waiting_of(tool) {
+            for tool in state.tools.pins_of(put.server) {
+                for definition in state.tools.waiting_of(tool) {
                     attach(&mut item, "unreviewed", &tool.name, definition);
                 }
             }
@@ -64,12 +64,15 @@ pub(crate) fn server(state: &State, put: &ServerPut, mode: Option<OnChange>) -> 
 
 /// A warning for each stored credential that the server gets, and that its team does not have.
 fn foreign_credentials(state: &State, put: &ServerPut) -> Vec<String> {
-    let mut teams = state.teams().map(|(team, _)| &**team);
+    let mut teams = state.teams.iter().map(|(team, _)| &**team);
     let of_new = teams.find(|team| is_name_of_team(team, &put.name));
-    let own =
-        if state.server(&put.server).is_some() { state.team_of_server(put.server) } else { of_new };
+    let own = if state.servers.get(&put.server).is_some() {
+        state.teams.team_of_server(put.server)
+    } else {
+        of_new
+    };
     let warning = |name: String| {
-        let team = state.team_of(&TeamObject::Credential(name.clone()));
+        let team = state.teams.team_of(&TeamObject::Credential(name.clone()));
         let holder =
             team.map_or_else(|| "is central".to_owned(), |it| format!("belongs to team `{it}`"));
         (team != own).then(|| format!("the server gets the credential `{name}`, which {holder}"))
@@ -114,9 +117,9 @@ pub(crate) fn accepted(
     server: ServerId,
     is_meant: impl Fn(&str, &[u8; 32]) -> bool,
 ) -> ToolHashes {
-    let mut hashes = state.accepted_hashes(server);
-    for tool in state.pins_of(server) {
-        let waiting = state.waiting_of(tool).map(|one| one.hash);
+    let mut hashes = state.tools.accepted_hashes(server);
+    for tool in state.tools.pins_of(server) {
+        let waiting = state.tools.waiting_of(tool).map(|one| one.hash);
         let meant = waiting.filter(|hash| is_meant(&tool.name, hash));
         hashes.entry(tool.name.clone()).or_default().extend(meant);
     }
@@ -124,12 +127,13 @@ pub(crate) fn accepted(
 }
 
 pub(crate) fn pinned(state: &State, server: ServerId, name: &str, new: &ToolHashes) -> PlanItem {
-    let old = state.accepted_hashes(server);
+    let old = state.tools.accepted_hashes(server);
     let mut item = item(Change, "tools of server", name, Vec::new());
     item.widens = only_in(new, &old).next().is_some();
     for (name, hash) in only_in(new, &old) {
-        let tool = state.tool(server, name);
-        let listed = tool.and_then(|tool| state.definitions_of(tool).find(|one| one.hash == *hash));
+        let tool = state.tools.get(server, name);
+        let listed =
+            tool.and_then(|tool| state.tools.definitions_of(tool).find(|one| one.hash == *hash));
         let note = listed.map_or(" (this cluster has not seen the definition)", |_| "");
         item.details.push(format!("accept {name} {}{note}", hex(hash)));
         if let Some((tool, definition)) = tool.zip(listed) {
@@ -156,8 +160,8 @@ pub(crate) fn rejected(state: &State, server: ServerId, name: &str, hash: &[u8; 
     let details = vec![format!("reject the tool definition {}", hex(hash))];
     let mut item = item(Change, "server", name, details);
     item.widens = false;
-    for tool in state.pins_of(server) {
-        if let Some(definition) = state.definitions_of(tool).find(|one| one.hash == *hash) {
+    for tool in state.tools.pins_of(server) {
+        if let Some(definition) = state.tools.definitions_of(tool).find(|one| one.hash == *hash) {
             attach(&mut item, "rejected", &tool.name, definition);
         }
     }
@@ -181,7 +185,7 @@ pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) ->
         Some(_) => Reference::Own(name.to_owned()),
         None => Reference::Stored(name.to_owned()),
     };
-    for server in state.servers() {
+    for server in state.servers.iter() {
         let route = Route::new(&server.upstream);
         if route.is_ok_and(|route| route.references().any(|used| *used == reference)) {
             lines.push(format!("used by server {}", server.name));
@@ -191,12 +195,9 @@ pub(crate) fn credential_uses(state: &State, name: &str, owner: Option<&str>) ->
         owner.is_none() && check.settings.credential.as_deref() == Some(name)
     };
     lines.extend(
-        state
-            .external_checks()
-            .filter(is_sent)
-            .map(|check| format!("used by check {}", check.name)),
+        state.checks.iter().filter(is_sent).map(|check| format!("used by check {}", check.name)),
     );
-    for destination in state.destinations() {
+    for destination in state.destinations.iter() {
         let settings = &destination.settings;
         if owner.is_none() && settings.credential.as_deref() == Some(name) {
             let purpose = settings.url.as_ref().map_or(" as its URL", |_| "");

@@ -32,7 +32,7 @@ pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let mut servers = context.replica.read(|state| {
-        state.servers().map(|server| shown(&context, state, server)).collect::<Vec<_>>()
+        state.servers.iter().map(|server| shown(&context, state, server)).collect::<Vec<_>>()
     });
     let mut failing = doctor::failing_servers(&context.senders);
     for server in &mut servers {
@@ -99,7 +99,7 @@ async fn put(
 ) -> Result<api::Server, AdminApiError> {
     let name = new.name.clone();
     let stdio = context.gateway.servers.stdio_settings();
-    if context.replica.read(|state| state.server_by_name(&name).is_none()) {
+    if context.replica.read(|state| state.servers.by_name(&name).is_none()) {
         crate::teams::operations::check_new_name(context.replica.team(), &name)?;
     }
     let planned = |state: &ClusterState| operations::put(state, &admin.0, id, new, stdio);
@@ -142,7 +142,7 @@ async fn tested(
     upstream: &Upstream,
 ) -> Result<api::Server, AdminApiError> {
     if upstream.is_hooks() {
-        let shown = |state: &ClusterState| Some(shown(context, state, state.server(&id)?));
+        let shown = |state: &ClusterState| Some(shown(context, state, state.servers.get(&id)?));
         return context.replica.read(shown).ok_or_else(|| unknown(name));
     }
     let gateway = Arc::clone(&context.gateway);
@@ -165,7 +165,7 @@ async fn tested(
     };
     context.replica.refresh();
     let shown = |state: &ClusterState| {
-        state.server(&id).map(|server| api::Server {
+        state.servers.get(&id).map(|server| api::Server {
             warnings: operations::warnings(upstream)
                 .into_iter()
                 .chain(problem.or_else(|| context.gateway.health.list_failure(server)))
@@ -203,13 +203,13 @@ pub(crate) fn tool_warnings(state: &ClusterState, server: &Server) -> Vec<String
             "tools quarantined pending review: {held}; see `tollbook server tools {name} --diff`"
         ));
     }
-    if state.tool(*id, INSTRUCTIONS_NAME).is_some_and(|pin| state.is_quarantined(pin)) {
+    if state.tools.get(*id, INSTRUCTIONS_NAME).is_some_and(|pin| state.is_quarantined(pin)) {
         warnings.push(format!(
             "the server's instructions have changed, and clients get the accepted ones; if they \
              differ with each handshake, run `tollbook server set {name} --on-change text`"
         ));
     }
-    if state.pins_of(*id).count() >= most {
+    if state.tools.pins_of(*id).count() >= most {
         warnings.push(format!(
             "the server has reached the limit of {most} pinned tools; no more can be accepted"
         ));

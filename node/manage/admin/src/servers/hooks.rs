@@ -30,7 +30,7 @@ pub(crate) fn refusal(server: &str, reason: &str) -> AdminApiError {
 
 /// The server with this ID, if it is a hooks server.
 pub(crate) fn server(state: &State, id: ServerId) -> Option<&Server> {
-    state.server(&id).filter(|server| server.upstream.is_hooks())
+    state.servers.get(&id).filter(|server| server.upstream.is_hooks())
 }
 
 /// Fails with `reason` if the server is a hooks server.
@@ -44,17 +44,18 @@ pub(crate) fn check_assigned_policy(
     id: ServerId,
     policy: &str,
 ) -> Result<(), AdminApiError> {
-    let both = server(state, id).zip(state.policy(policy));
+    let both = server(state, id).zip(state.policies.get(policy));
     both.map_or(Ok(()), |(server, stored)| check_policy(&server.name, policy, &stored.text))
 }
 
 /// Checks a policy's new text, if a grant or an SSO rule gives it to a hooks server.
 pub(crate) fn check_revision(state: &State, policy: &str, text: &str) -> Result<(), AdminApiError> {
-    let mut grants = state.grants_with_policy(policy);
+    let mut grants = state.grants.with_policy(policy);
     let granted = grants.find_map(|grant| Some(server(state, grant.server)?.name.clone()));
-    let is_hooks = |name: &str| state.server_by_name(name).is_some_and(|it| it.upstream.is_hooks());
+    let is_hooks =
+        |name: &str| state.servers.by_name(name).is_some_and(|it| it.upstream.is_hooks());
     let of_sso = || {
-        let mut rules = state.sso_rule_targets();
+        let mut rules = state.sso_rules.targets();
         rules
             .find(|(server, named)| *named == policy && is_hooks(server))
             .map(|(it, _)| it.to_owned())

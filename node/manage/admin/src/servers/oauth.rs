@@ -124,14 +124,14 @@ fn await_browser(
 
 fn known(context: &AdminContext, server: ServerId) -> KnownClients {
     let all: Vec<ServerId> =
-        context.replica.read(|state| state.connectors().map(|one| one.server).collect());
+        context.replica.read(|state| state.connectors.iter().map(|one| one.server).collect());
     let client = |server: &ServerId| Some(context.broker.server_client(server).ok()?.0);
     let name = server_tokens(&server);
     KnownClients {
         own: client(&server),
         has_users: context
             .replica
-            .read(|state| state.credentials_named(&name).any(|tokens| tokens.owner.is_some())),
+            .read(|state| state.credentials.named(&name).any(|tokens| tokens.owner.is_some())),
         others: all.iter().filter_map(client).collect(),
     }
 }

@@ -38,10 +38,10 @@ pub(crate) fn put(
     stdio: &StdioSettings,
 ) -> Result<PlannedServer, AdminApiError> {
     checks::name("server", &new.name)?;
-    let old = state.server(&id);
+    let old = state.servers.get(&id);
     let name = new.name.clone();
     let on_change = new.on_change;
-    if state.server_by_name(&name).is_some_and(|one| one.id != id) {
+    if state.servers.by_name(&name).is_some_and(|one| one.id != id) {
         return Err(AdminApiError::ServerNameTaken { name });
     }
     let wants_plain_http = new.plain_http;
@@ -96,7 +96,7 @@ fn check_usable(
     if !route.is_old() {
         checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
     }
-    if state.connector(&id).is_some() {
+    if state.connectors.get(&id).is_some() {
         oauth_target(route)?;
     }
     Ok(())
@@ -113,8 +113,9 @@ pub(crate) fn new_id() -> ServerId {
 
 /// Finds a server by ID, or else by name.
 pub(crate) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, AdminApiError> {
-    let by_id = Uuid::try_parse(text).ok().and_then(|id| state.server(&ServerId(id.into_bytes())));
-    by_id.or_else(|| state.server_by_name(text)).ok_or_else(|| unknown(text.to_owned()))
+    let by_id =
+        Uuid::try_parse(text).ok().and_then(|id| state.servers.get(&ServerId(id.into_bytes())));
+    by_id.or_else(|| state.servers.by_name(text)).ok_or_else(|| unknown(text.to_owned()))
 }
 
 /// The server's address, if the gateway can use upstream OAuth with this server.

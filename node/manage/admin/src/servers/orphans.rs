@@ -30,7 +30,7 @@ pub(super) async fn after_acceptance(
     let health = Arc::clone(&context.gateway.health);
     on_state(context, move |after| {
         let mut sentences = Vec::new();
-        for policy in after.policies() {
+        for policy in after.policies.iter() {
             let servers = governed_servers(after, &policy.name);
             if !servers.contains(&server) {
                 continue;

@@ -37,7 +37,7 @@ pub(super) fn permitted(
 
 /// The stored server's permission. It was given for one host, and does not follow to another.
 fn kept(state: &State, server: ServerId, upstream: &Upstream) -> Option<ReachOrigin> {
-    let old = &state.server(&server)?.upstream;
+    let old = &state.servers.get(&server)?.upstream;
     let origin_of = |upstream: &Upstream| Some(Url::parse(upstream.url()?).ok()?.origin());
     if origin_of(old) != origin_of(upstream) {
         return None;

@@ -17,7 +17,7 @@ use crate::web::problem::{AdminApiError, SecretExposure};
 impl Planner<'_> {
     pub(crate) fn servers(&mut self) {
         for (name, wanted) in &self.wanted.servers {
-            let stored = self.state.server_by_name(name);
+            let stored = self.state.servers.by_name(name);
             let id = stored.map_or_else(operations::new_id, |server| server.id);
             self.server_ids.insert(name, id);
             self.definition(name, id, wanted);
@@ -58,7 +58,7 @@ impl Planner<'_> {
         let mode = wanted.on_change.unwrap_or(OnChange::Hold);
         let actor = &self.context.actor;
         let stdio = &self.context.stdio;
-        let stored = self.state.server(&id).map(|old| &old.upstream);
+        let stored = self.state.servers.get(&id).map(|old| &old.upstream);
         let put = convert::request(name, wanted, mode).and_then(|mut new| {
             // Files that lack the line take back what was stated, but not what was inherited.
             if stored.and_then(Upstream::plain_http) == Some(ReachOrigin::Stated) {
@@ -88,7 +88,7 @@ impl Planner<'_> {
         for reach in inherited::of_server(name, &planned.upstream) {
             self.warn(reach.file_warning());
         }
-        let old = stored.map(|old| convert::config(old, self.state.inventory(id).on_change));
+        let old = stored.map(|old| convert::config(old, self.state.tools.inventory(id).on_change));
         if old != Some(convert::config(&planned.upstream, mode)) {
             self.planned.plan.warnings.extend(operations::warnings(&planned.upstream));
             self.push(planned.command);
@@ -139,8 +139,8 @@ impl Planner<'_> {
                 }
             }
         }
-        let is_first = hashes.is_empty() && self.state.pinned_hashes(server).is_none();
-        let accepted = self.state.accepted_hashes(server);
+        let is_first = hashes.is_empty() && self.state.tools.pinned_hashes(server).is_none();
+        let accepted = self.state.tools.accepted_hashes(server);
         // Files that pin only tools say nothing about instructions and skills.
         for (name, all) in accepted.iter().filter(|(name, _)| is_text_name(name)) {
             hashes.entry(name.clone()).or_insert_with(|| all.clone());
@@ -153,7 +153,7 @@ impl Planner<'_> {
 
     /// Whether the server with this name is a hooks server after the change.
     pub(crate) fn is_hooks(&self, name: &str) -> bool {
-        let stored = self.state.server_by_name(name);
+        let stored = self.state.servers.by_name(name);
         let is_stored_hooks = stored.is_some_and(|server| server.upstream.is_hooks());
         self.wanted.servers.get(name).map_or(is_stored_hooks, |wanted| wanted.hooks)
     }
@@ -167,7 +167,7 @@ impl Planner<'_> {
     }
 
     pub(crate) fn unlisted_servers(&mut self) {
-        for server in self.state.servers() {
+        for server in self.state.servers.iter() {
             if !self.wanted.servers.contains_key(&server.name)
                 && !self.is_foreign(&TeamObject::Server(server.id))
             {

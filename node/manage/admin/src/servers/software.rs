@@ -25,9 +25,9 @@ pub(crate) async fn list(
 /// All servers except hooks servers, by name.
 pub(super) fn inventory(context: &AdminContext) -> Vec<api::ServerSoftware> {
     let mut servers: Vec<_> = context.replica.read(|state| {
-        let servers = state.servers().filter(|it| !it.upstream.is_hooks());
+        let servers = state.servers.iter().filter(|it| !it.upstream.is_hooks());
         let shown = servers.map(|server| {
-            let versions = state.software_versions(&server.id);
+            let versions = state.software.versions(&server.id);
             api::ServerSoftware {
                 server: server.name.clone(),
                 id: Uuid::from_bytes(server.id.0).to_string(),

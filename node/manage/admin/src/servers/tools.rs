@@ -52,9 +52,9 @@ async fn listed(
         find(state, name).map(|server| ServerTools {
             hooks: server.upstream.is_hooks(),
             server: server.name.clone(),
-            on_change: state.inventory(server.id).on_change,
-            hash: hex(&state.inventory_hash(server.id)),
-            tools: state.pins_of(server.id).filter_map(|tool| shown(state, tool)).collect(),
+            on_change: state.tools.inventory(server.id).on_change,
+            hash: hex(&state.tools.inventory_hash(server.id)),
+            tools: state.tools.pins_of(server.id).filter_map(|tool| shown(state, tool)).collect(),
             warnings: context
                 .gateway
                 .health
@@ -97,10 +97,11 @@ pub(crate) struct RecommendationParams {
 impl RecommendationParams {
     /// The facts of the policy that is named after the server, or else those of its other policies.
     fn kept_facts(state: &ClusterState, server: &str) -> Result<OperatorFacts, AdminApiError> {
-        if let Some(policy) = state.policy(server) {
+        if let Some(policy) = state.policies.get(server) {
             return Ok(OperatorFacts::kept_in(&policy.text, server).unwrap_or_default());
         }
-        let mut kept = state.policies().filter_map(|it| OperatorFacts::kept_in(&it.text, server));
+        let mut kept =
+            state.policies.iter().filter_map(|it| OperatorFacts::kept_in(&it.text, server));
         let first = kept.next().unwrap_or_default();
         match kept.all(|facts| facts == first) {
             true => Ok(first),
@@ -137,9 +138,11 @@ pub(crate) async fn recommendation(
     let mut quarantined = Vec::new();
     let (server, is_hooks) = context.replica.read(|state| {
         let server = find(state, &name)?;
-        for tool in state.tools_of(server.id) {
+        for tool in state.tools.of_server(server.id) {
             let before = accepted.len();
-            accepted.extend(state.accepted_of(tool).map(|it| (tool.name.clone(), it.text.clone())));
+            accepted.extend(
+                state.tools.accepted_of(tool).map(|it| (tool.name.clone(), it.text.clone())),
+            );
             quarantined.extend((accepted.len() == before).then(|| tool.name.clone()));
         }
         Ok::<_, AdminApiError>((server.name.clone(), server.upstream.is_hooks()))
@@ -176,11 +179,12 @@ pub(crate) async fn accept(
     let command = context.replica.read(|state| {
         let server = find(state, &name)?.id;
         hooks::refuse(state, server, hooks::NO_PINNING)?;
-        let hash = state.inventory_hash(server);
+        let hash = state.tools.inventory_hash(server);
         if !hex(&hash).eq_ignore_ascii_case(&asked.hash) {
             return Err(AdminApiError::ToolsChanged);
         }
-        if let Some(name) = asked.tools.iter().find(|tool| state.tool(server, tool).is_none()) {
+        if let Some(name) = asked.tools.iter().find(|tool| state.tools.get(server, tool).is_none())
+        {
             return Err(AdminApiError::ToolUnknown { name: name.clone() });
         }
         if !is_by_tool {
@@ -234,11 +238,11 @@ fn named_definitions(
     server: ServerId,
     asked: &Acceptance,
 ) -> Result<Vec<[u8; 32]>, AdminApiError> {
-    let all = state.pins_of(server).flat_map(|tool| state.definitions_of(tool));
+    let all = state.tools.pins_of(server).flat_map(|tool| state.tools.definitions_of(tool));
     let all: BTreeMap<_, _> = all.map(|one| (hex(&one.hash), one.hash)).collect();
-    let tools = state.pins_of(server).filter(|tool| asked.tools.contains(&tool.name));
+    let tools = state.tools.pins_of(server).filter(|tool| asked.tools.contains(&tool.name));
     let mut named: BTreeSet<_> =
-        tools.flat_map(|tool| state.waiting_of(tool)).map(|one| one.hash).collect();
+        tools.flat_map(|tool| state.tools.waiting_of(tool)).map(|one| one.hash).collect();
     for digits in &asked.definitions {
         let digits = digits.to_ascii_lowercase();
         let mut found =
@@ -254,22 +258,22 @@ fn named_definitions(
 }
 
 fn shown(state: &ClusterState, tool: &Tool) -> Option<ServerTool> {
-    let offered = state.awaited(tool);
+    let offered = state.pending_definition(tool);
     let listed = offered.or_else(|| tool.listed())?;
     let (standing, accepted) =
-        state.standing(tool.server, Some(tool), Some((listed.hash, listed.shape)));
+        state.pin_state(tool.server, Some(tool), Some((listed.hash, listed.shape)));
     let is_shown =
         |one: &Definition| accepted.into_iter().chain(offered).any(|it| it.hash == one.hash);
-    let variants = state.definitions_of(tool).filter(|one| !is_shown(one));
+    let variants = state.tools.definitions_of(tool).filter(|one| !is_shown(one));
     let variants = variants.map(|one| ServerToolVariant {
-        rejected: state.is_rejected(tool.server, one.hash),
+        rejected: state.annotations.is_rejected(tool.server, one.hash),
         state: state.state_of(tool, one).name().to_owned(),
         hash: hex(&one.hash),
         findings: one.findings.clone(),
         text: one.text.clone(),
     });
     Some(ServerTool {
-        rejected: offered.is_some_and(|one| state.is_rejected(tool.server, one.hash)),
+        rejected: offered.is_some_and(|one| state.annotations.is_rejected(tool.server, one.hash)),
         name: tool.name.clone(),
         state: standing.name().to_owned(),
         hash: hex(&listed.hash),

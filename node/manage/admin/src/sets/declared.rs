@@ -22,10 +22,10 @@ pub(super) struct DeclaringPolicy {
 
 /// The active and shadow policies that may declare sets.
 pub(super) fn policy_texts(state: &State) -> Vec<DeclaringPolicy> {
-    let active = state.policies().map(|it| (&it.name, &it.text));
-    let shadows = state.shadows().map(|it| (&it.name, &it.text));
+    let active = state.policies.iter().map(|it| (&it.name, &it.text));
+    let shadows = state.shadows.iter().map(|it| (&it.name, &it.text));
     let all = active.chain(shadows).filter(|(_, text)| text.contains("\"sets\""));
-    let team = |name| state.team_of_policy(name).map(str::to_owned);
+    let team = |name| state.teams.team_of_policy(name).map(str::to_owned);
     all.map(|(name, text)| DeclaringPolicy {
         name: name.clone(),
         team: team(name),

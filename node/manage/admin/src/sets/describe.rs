@@ -23,8 +23,8 @@ pub(super) fn holder_name(state: &State, holder: SetHolder) -> String {
     let name = match holder {
         SetHolder::Shared => Some("all users".to_owned()),
         SetHolder::Marks => None,
-        SetHolder::User(id) => state.user(&id).map(|it| format!("user {}", it.name())),
-        SetHolder::Grant(id) => state.grant(&id).map(|it| format!("grant {}", it.label)),
+        SetHolder::User(id) => state.directory.get(&id).map(|it| format!("user {}", it.name())),
+        SetHolder::Grant(id) => state.grants.get(&id).map(|it| format!("grant {}", it.label)),
     };
     name.unwrap_or_else(|| holder.target())
 }
@@ -67,7 +67,7 @@ impl ValueView {
             if let StateChange::Set(SetChange::Add(values)) = change {
                 lines.extend(self.added(values));
             } else if let StateChange::Set(SetChange::Remove { values, .. }) = change {
-                let stored = state.known_values(holder, set);
+                let stored = state.known.values_of(holder, set);
                 let removed = values.iter().filter_map(|hash| Some((hash, stored.get(hash)?)));
                 lines.extend(removed.map(|(hash, it)| self.line(&it.kind, hash, &it.sealed)));
             }

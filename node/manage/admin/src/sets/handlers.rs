@@ -58,7 +58,7 @@ fn snapshot(context: &AdminContext, holder: SetHolder, name: &str) -> SetSnapsho
 }
 
 fn count(state: &ClusterState, holder: SetHolder, name: &str, now: Micros) -> usize {
-    let values = state.known_values(holder, name).values();
+    let values = state.known.values_of(holder, name).values();
     values.filter(|value| value.is_active(now)).count()
 }
 
@@ -77,18 +77,21 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         let grants = state.grants_of_holder(holder).filter(|it| it.revoked_at.is_none());
         let used: BTreeSet<_> = grants.filter_map(|grant| grant.policy.as_deref()).collect();
         let mut texts = policy_texts(state);
-        texts.retain(|it| is_shared || used.contains(&*it.name) || state.is_guardrail(&it.name));
+        texts.retain(|it| {
+            is_shared || used.contains(&*it.name) || state.teams.is_guardrail(&it.name)
+        });
         texts
     });
     let mut declared = respond::blocking(move || DeclaredSets::compile(&texts)).await?;
     declared.all.retain(|(_, set)| set.is_shared == is_shared);
     Ok(context.replica.read(|state| {
-        let mut names: BTreeSet<&str> = state.sets_of(holder).map(|(name, _)| &**name).collect();
+        let mut names: BTreeSet<&str> =
+            state.known.sets_of(holder).map(|(name, _)| &**name).collect();
         names.extend(declared.all.iter().map(|(_, set)| &*set.name));
         let summary = |name: &str| {
             let mut kinds: BTreeSet<&str> =
                 declared.named(name).map(|(_, set)| set.kind.name()).collect();
-            kinds.extend(state.known_values(holder, name).values().map(|it| &*it.kind));
+            kinds.extend(state.known.values_of(holder, name).values().map(|it| &*it.kind));
             let policies: BTreeSet<_> = declared.named(name).map(|(policy, _)| policy).collect();
             SetSummary {
                 name: name.to_owned(),
@@ -101,7 +104,7 @@ async fn listing(context: &AdminContext, holder: SetHolder) -> Result<SetList, A
         SetList {
             sets: names.into_iter().map(summary).collect(),
             supplied_percent: (!is_shared && context.replica.team().is_none())
-                .then(|| state.supplied_percent(holder)),
+                .then(|| state.known.supplied_percent(holder)),
         }
     }))
 }
@@ -153,8 +156,9 @@ pub(super) async fn add(
     let actor = admin.0.clone();
     let (texts, subject) =
         context.replica.read(|state| (policy_texts(state), holder_name(state, holder)));
-    let is_removed =
-        |id| context.replica.read(|state| state.user(&id).is_none_or(|it| it.names.is_empty()));
+    let is_removed = |id| {
+        context.replica.read(|state| state.directory.get(&id).is_none_or(|it| it.names.is_empty()))
+    };
     if matches!(holder, SetHolder::User(id) if is_removed(id)) {
         return Err(invalid(format!("nothing was added, because {subject} was removed")));
     }
@@ -251,7 +255,7 @@ pub(super) async fn reset(
     }
     let has_filter = context
         .replica
-        .read(|state| state.holder_key(holder).is_some() || state.has_supplied(holder));
+        .read(|state| state.known.holder_key(holder).is_some() || state.known.has_supplied(holder));
     let subject = context.replica.read(|state| holder_name(state, holder));
     if has_filter {
         let reset = KnownCommand::SuppliedReset { actor: admin.0.clone(), holder };

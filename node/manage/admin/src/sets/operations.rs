@@ -54,7 +54,7 @@ pub(super) fn holder(
         },
         (None, Some(name)) => {
             let grant = grants::operations::find(state, name)?;
-            state.holder_of(&grant.id).ok_or(AdminApiError::UsersMigrating)
+            state.directory.holder_of(&grant.id).ok_or(AdminApiError::UsersMigrating)
         }
         (Some(_), Some(_)) => Err(invalid("give either a user or a grant, not both")),
     }
@@ -118,14 +118,14 @@ pub(super) fn expiry(text: &str, now: Micros) -> Result<WantedExpiry, AdminApiEr
 impl SetSnapshot {
     pub(super) fn of(state: &State, holder: SetHolder, name: &str, now: Micros) -> Self {
         let active =
-            state.known_values(holder, name).iter().filter(|(_, value)| value.is_active(now));
+            state.known.values_of(holder, name).iter().filter(|(_, value)| value.is_active(now));
         let values = active.map(|(hash, value)| (*hash, value.clone())).collect();
         Self { holder, name: name.to_owned(), values }
     }
 
     /// The holder's sets that have unexpired values.
     pub(super) fn all(state: &State, holder: SetHolder, now: Micros) -> Vec<Self> {
-        let all = state.sets_of(holder).map(|(name, _)| Self::of(state, holder, name, now));
+        let all = state.known.sets_of(holder).map(|(name, _)| Self::of(state, holder, name, now));
         all.filter(|set| !set.values.is_empty()).collect()
     }
 

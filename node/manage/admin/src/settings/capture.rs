@@ -54,7 +54,7 @@ async fn show(
             limit_bytes: setting.limit_under(context.gateway.limits.body_bytes) as u64,
             is_default_limit: setting.limit_bytes == CaptureSetting::REQUEST_LIMIT,
             retention_seconds: setting.retention_us / SECOND_US,
-            has_captured: state.payload_file().is_some(),
+            has_captured: state.log.payload_file().is_some(),
         }
     });
     respond::object(StatusCode::OK, &status, None)

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Vec<AdminRoute> {
 async fn show(
     extract::State(context): extract::State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let retention = context.replica.read(|state| written(state.retention_us()));
+    let retention = context.replica.read(|state| written(state.settings.retention_us()));
     respond::object(StatusCode::OK, &RetentionSetting { retention }, None)
 }
 
@@ -66,7 +66,7 @@ fn command(
     retention: &str,
 ) -> Result<Option<ExportCommand>, AdminApiError> {
     let retention_us = parse(retention).map_err(AdminApiError::Retention)?;
-    if retention_us == state.retention_us() {
+    if retention_us == state.settings.retention_us() {
         return Ok(None);
     }
     checks::version(state, DESTINATIONS)?;
@@ -102,7 +102,7 @@ pub(super) fn plan(planner: &mut Planner<'_>, wanted: &str) {
 }
 
 pub(super) fn describe(state: &State, retention_us: Option<u64>) -> PlanItem {
-    let [old, new] = [state.retention_us(), retention_us];
+    let [old, new] = [state.settings.retention_us(), retention_us];
     let line = format!("{} -> {}", written(old), written(new));
     let mut item = item(Change, "setting", "retention", vec![line]);
     item.widens = new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);

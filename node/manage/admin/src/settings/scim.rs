@@ -64,15 +64,15 @@ async fn show(
 fn status(state: &State, url: Option<String>) -> ScimStatus {
     let ScimConfig { enabled, groups } = config(state).unwrap_or_default();
     let mapped = groups.into_iter().map(|(display_name, name)| {
-        let group = state.scim_group_named(&display_name);
+        let group = state.scim.group_named(&display_name);
         ScimMappedGroup {
-            members: group.map(|group| state.scim_members(group.id).count()),
+            members: group.map(|group| state.scim.members_of(group.id).count()),
             display_name,
             name,
         }
     });
     let users = |is_active| {
-        let all = state.scim_users();
+        let all = state.scim.users();
         all.filter(|it| it.profile.is_active == is_active).count()
     };
     let refused = state.scim_refusals().rev().map(|refusal| ScimRefusedWrite {
@@ -84,10 +84,10 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
     ScimStatus {
         enabled,
         url,
-        has_token: state.scim_setting().is_some_and(|it| it.token.is_some()),
+        has_token: state.scim.setting().is_some_and(|it| it.token.is_some()),
         active_users: users(true),
         suspended_users: users(false),
-        provisioned_groups: state.scim_groups().count(),
+        provisioned_groups: state.scim.groups().count(),
         groups: mapped.collect(),
         refused: refused.collect(),
         not_provisioned: state
@@ -132,13 +132,13 @@ fn next_token(
     state: &State,
     given: Option<&str>,
 ) -> Result<(TokenHash, Option<String>), AdminApiError> {
-    if !state.scim_setting().is_some_and(|it| it.is_enabled) {
+    if !state.scim.setting().is_some_and(|it| it.is_enabled) {
         return Err(AdminApiError::Scim("SCIM is off; run `tollbook scim enable`"));
     } else if let Some(given) = given {
         let wrong = "the hash must be the 64 hex digits from `tollbook scim token --generate`";
         let hash = unhex(given.trim()).ok_or(AdminApiError::Scim(wrong))?;
         return Ok((TokenHash(hash), None));
-    } else if state.two_person() == TwoPersonMode::Everything {
+    } else if state.changes.two_person_mode() == TwoPersonMode::Everything {
         return Err(AdminApiError::Scim(
             "two-person approval shows the token to no administrator; have the identity \
              provider's administrator run `tollbook scim token --generate`, and pass its hash as \
@@ -156,7 +156,7 @@ async fn forget(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let replica = &context.replica;
-    let Some(id) = replica.read(|state| Some(state.scim_user_for(&name)?.id)) else {
+    let Some(id) = replica.read(|state| Some(state.scim.user_for(&name)?.id)) else {
         return Err(AdminApiError::OwnerUnknown { name });
     };
     let actor = admin.0.clone();
@@ -216,7 +216,8 @@ fn command(
 
 pub(crate) fn config(state: &State) -> Option<ScimConfig> {
     state
-        .scim_setting()
+        .scim
+        .setting()
         .map(|setting| ScimConfig { enabled: setting.is_enabled, groups: setting.groups.clone() })
 }
 
@@ -244,7 +245,7 @@ pub(crate) fn describe(
         } else {
             "the token is deleted, and deactivations no longer reach the gateway"
         }));
-        let rules = if groups.is_empty() { None } else { state.sign_in_rules() };
+        let rules = if groups.is_empty() { None } else { state.sso_rules.get() };
         for policy in rules.into_iter().flat_map(|it| sso_policies(&it.text)) {
             policies.attach(&mut item, &policy);
         }
@@ -254,7 +255,7 @@ pub(crate) fn describe(
         let details = vec![format!("token hash: {}", hex(&token.0)), advice.to_owned()];
         item(Change, "SCIM token", "", details)
     } else if let ScimCommand::Forget { id, .. } = change {
-        let Some(user) = state.scim_users().find(|user| user.id == *id) else {
+        let Some(user) = state.scim.users().find(|user| user.id == *id) else {
             return item(Remove, "SCIM user", &id.to_string(), Vec::new());
         };
         let details = vec![format!("applies to: {}", user.names.join(", "))];

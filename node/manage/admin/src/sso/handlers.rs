@@ -37,18 +37,19 @@ pub(crate) async fn show(
 
 fn shown_rules(context: &AdminContext, warnings: Vec<String>) -> Result<Response, AdminApiError> {
     let row =
-        context.replica.read(|state| state.sign_in_rules().cloned()).ok_or(OAuthError::NoRules)?;
+        context.replica.read(|state| state.sso_rules.get().cloned()).ok_or(OAuthError::NoRules)?;
     let team = context.replica.team();
     let (document, parts) =
-        context.replica.read(|state| (operations::document(state, team), state.sso_rule_parts()));
+        context.replica.read(|state| (operations::document(state, team), state.sso_rules.parts()));
     let shown = api::ActiveSsoRules {
         warnings,
         revision: row.revision,
         redirect: context.broker.url("/signed-in"),
         rules: serde_json::from_value(document.unwrap_or_default())
             .map_err(|_| AdminApiError::Internal)?,
-        team_groups: team
-            .and_then(|team| context.replica.read(|it| Some(it.groups_of_team(team)?.to_vec()))),
+        team_groups: team.and_then(|team| {
+            context.replica.read(|it| Some(it.sso_rules.groups_of_team(team)?.to_vec()))
+        }),
         team_grants: parts.map(|(_, of_teams)| of_teams).unwrap_or_default(),
     };
     respond::object(StatusCode::OK, &shown, Some(row.revision))
@@ -73,13 +74,13 @@ pub(crate) async fn apply(
         teams.try_for_each(|team| crate::teams::operations::check_exists(state, team))?;
         let limits = rules.roles.iter().flat_map(|rule| rule.servers.iter().flatten());
         for name in rules.grants.iter().map(|rule| &rule.server).chain(limits) {
-            let server = state.server_by_name(name);
+            let server = state.servers.by_name(name);
             server.ok_or_else(|| servers::operations::unknown(name.clone()))?;
         }
         for rule in &rules.grants {
             policies::operations::check_exists(state, &rule.policy)?;
             let server = servers::operations::find(state, &rule.server)?;
-            if !state.may_use_policy(server.id, &rule.policy) {
+            if !state.teams.may_use_policy(server.id, &rule.policy) {
                 return Err(AdminApiError::TeamRule(TeamFault::ForeignPolicy));
             }
             if server.upstream.is_hooks() {
@@ -143,19 +144,20 @@ pub(crate) async fn list(
     paging::respond(&context, |view| {
         let key = |one: &&SignIn| String::from_utf8_lossy(&one.id.0).into_owned();
         let show = |one: &&SignIn| {
-            let grant = whole.grant(&one.grant)?;
+            let grant = whole.grants.get(&one.grant)?;
             let mut parts = whole.parts_of(grant);
             let is_wanted = now < one.ends
-                && (team.is_none() || parts.any(|(_, part)| view.server(&part.server).is_some()))
+                && (team.is_none()
+                    || parts.any(|(_, part)| view.servers.get(&part.server).is_some()))
                 && asked.page.finds([grant.owner.as_ref()?, &one.client_name]);
             is_wanted.then(|| shown(&whole, one))?
         };
         let Some(owner) = &asked.owner else {
-            return asked.page.list(whole.sign_ins_after(after), key, show);
+            return asked.page.list(whole.sign_ins.after(after), key, show);
         };
         let grants = whole.grants_of_owner(owner);
         let mut theirs =
-            Vec::from_iter(grants.flat_map(|grant| whole.sign_ins_of_grant_after(grant.id, after)));
+            Vec::from_iter(grants.flat_map(|grant| whole.sign_ins.of_grant_after(grant.id, after)));
         theirs.sort_unstable_by_key(|one| one.id);
         asked.page.list(theirs.into_iter(), key, show)
     })
@@ -170,7 +172,7 @@ pub(crate) async fn end(
     let id = SignInId(id.as_bytes().try_into().map_err(|_| AdminApiError::SignInUnknown)?);
     let ended = context
         .replica
-        .read(|state| shown(state, state.sign_in(&id)?))
+        .read(|state| shown(state, state.sign_ins.get(&id)?))
         .ok_or(AdminApiError::SignInUnknown)?;
     let end = OAuthCommand::End { actor: admin.0, id, why: SignInEnd::Asked };
     context.replica.commit(&end.into()).await?;
@@ -196,11 +198,11 @@ pub(crate) async fn allow(
 }
 
 fn shown(state: &ClusterState, sign_in: &SignIn) -> Option<api::SignIn> {
-    let grant = state.grant(&sign_in.grant)?;
+    let grant = state.grants.get(&sign_in.grant)?;
     Some(api::SignIn {
         id: String::from_utf8_lossy(&sign_in.id.0).into_owned(),
         owner: grant.owner.clone()?,
-        server: match state.server(&grant.server) {
+        server: match state.servers.get(&grant.server) {
             Some(server) => server.name.clone(),
             None => {
                 (grant.server == tollbook_state::command::ServerId::ALL).then(|| "*".to_owned())?

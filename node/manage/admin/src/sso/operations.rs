@@ -42,7 +42,7 @@ fn put_for_team(
     team: &str,
     text: &str,
 ) -> Result<(Command, Rules), AdminApiError> {
-    let (stored, _) = view.sso_rule_parts().ok_or(OAuthError::NoRules)?;
+    let (stored, _) = view.sso_rules.parts().ok_or(OAuthError::NoRules)?;
     serde_json::from_str::<Value>(text).map_err(AdminApiError::Json)?;
     let why = "a team's SSO rules have only the field `grants`; the rest is central";
     let grants = team_grants(text).ok_or_else(|| AdminApiError::Team(why.to_owned()))?;
@@ -58,7 +58,9 @@ fn put_for_team(
 /// The state machine leaves out every user who is in none of the team's groups. This explains why
 /// a rule would not do what it says.
 fn check_groups(view: &State, team: &str, rules: &Rules) -> Result<(), AdminApiError> {
-    let Some(limit) = view.groups_of_team(team).filter(|all| all.iter().all(|it| it != "*")) else {
+    let Some(limit) =
+        view.sso_rules.groups_of_team(team).filter(|all| all.iter().all(|it| it != "*"))
+    else {
         return Ok(());
     };
     let mut named = rules.grants.iter().flat_map(|rule| rule.groups.iter().flatten());
@@ -89,7 +91,7 @@ fn check_untagged(rules: &Rules) -> Result<(), AdminApiError> {
 
 /// The stored rules as they are applied: the central document, or a team's.
 pub(crate) fn document(state: &State, team: Option<&str>) -> Option<Value> {
-    let (central, mut of_teams) = state.sso_rule_parts()?;
+    let (central, mut of_teams) = state.sso_rules.parts()?;
     let Some(team) = team else {
         return Some(central);
     };

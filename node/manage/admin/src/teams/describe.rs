@@ -17,7 +17,7 @@ pub(crate) fn holder(team: Option<&str>) -> String {
 
 /// A change of what a team may do beyond the default.
 pub(crate) fn reach(state: &State, name: &str, new: TeamReach) -> PlanItem {
-    let old = state.team_reach(name);
+    let old = state.access.team_reach(name);
     let fields = |reach: TeamReach| {
         let approves = reach.approves_guardrails.is_some();
         json!({"capture": reach.capture, "approves_guardrails": approves})
@@ -34,7 +34,7 @@ pub(crate) fn effects(state: &State, objects: &[TeamObject], to: Option<&str>) -
     let mut lines = Vec::new();
     for object in objects {
         let name = state.object_name(object).unwrap_or_default();
-        let from = state.team_of(object);
+        let from = state.teams.team_of(object);
         let (kind, more) = match object {
             TeamObject::Server(id) => ("server", of_server(state, *id, objects, from, to)),
             TeamObject::Policy(_) => ("policy", of_policy(state, &name, objects, to)),
@@ -60,7 +60,7 @@ fn of_server(
     from: Option<&str>,
     to: Option<&str>,
 ) -> Vec<String> {
-    let active = state.grants_on(id).filter(|grant| grant.revoked_at.is_none());
+    let active = state.grants.on_server(id).filter(|grant| grant.revoked_at.is_none());
     let mut names = Vec::from_iter(active.map(|grant| &*grant.label));
     names.sort_unstable();
     let grants = listed(names);
@@ -74,17 +74,18 @@ fn of_server(
     );
     let present = state.guardrails_on(id);
     let of_team = to.map(|team| GuardrailScope::Team(team.to_owned()));
-    for (policy, scopes) in state.guardrails() {
+    for (policy, scopes) in state.teams.guardrails() {
         let is_new = present.iter().all(|it| it.name != policy);
         if is_new && of_team.as_ref().is_some_and(|scope| scopes.contains(scope)) {
             lines.push(format!("guardrail {policy} applies"));
         }
     }
-    let upstream = state.server(&id).map(|server| &server.upstream);
+    let upstream = state.servers.get(&id).map(|server| &server.upstream);
     for name in upstream.into_iter().flat_map(|it| servers::describe::stored_credentials(state, it))
     {
         let credential = TeamObject::Credential(name.clone());
-        let team = if moved.contains(&credential) { None } else { state.team_of(&credential) };
+        let team =
+            if moved.contains(&credential) { None } else { state.teams.team_of(&credential) };
         lines.extend(team.filter(|team| Some(*team) != to).map(|team| {
             format!("it still gets the credential {name}, which team {team} can change or remove")
         }));
@@ -93,20 +94,20 @@ fn of_server(
 }
 
 fn of_policy(state: &State, name: &str, moved: &[TeamObject], to: Option<&str>) -> Vec<String> {
-    let Some(policy) = state.policy(name) else {
+    let Some(policy) = state.policies.get(name) else {
         return Vec::new();
     };
-    let ruled = state.sso_rule_targets().filter(|(_, of)| *of == name).map(|(server, _)| server);
+    let ruled = state.sso_rules.targets().filter(|(_, of)| *of == name).map(|(server, _)| server);
     let ruled = listed(ruled);
-    let marks = state.marks_of_policy(name);
-    let left = state.policies().filter(|other| {
+    let marks = state.policies.declared_marks(name);
+    let left = state.policies.iter().filter(|other| {
         !marks.is_empty()
-            && state.team_of_policy(&other.name) == state.team_of_policy(name)
+            && state.teams.team_of_policy(&other.name) == state.teams.team_of_policy(name)
             && !moved.contains(&TeamObject::Policy(other.name.clone()))
-            && state.marks_of_policy(&other.name).iter().any(|mark| marks.contains(mark))
+            && state.policies.declared_marks(&other.name).iter().any(|mark| marks.contains(mark))
     });
     let left = listed(left.map(|other| &*other.name));
-    let check_order = match (state.team_of_policy(name), to) {
+    let check_order = match (state.teams.team_of_policy(name), to) {
         (Some(_), None) => Some("its redactions then hide text from guardrails' external checks"),
         (None, Some(_)) => Some("guardrails' external checks then get the text that it redacts"),
         (Some(_), Some(_)) | (None, None) => None,

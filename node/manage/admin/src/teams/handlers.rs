@@ -20,7 +20,8 @@ use crate::web::respond::{self, JsonBody};
 pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let names = context.replica.read(|it| Vec::from_iter(it.teams().map(|(name, _)| name.clone())));
+    let names =
+        context.replica.read(|it| Vec::from_iter(it.teams.iter().map(|(name, _)| name.clone())));
     let teams = names.iter().filter_map(|name| shown(&context, name).ok());
     respond::object(StatusCode::OK, &Vec::from_iter(teams), None)
 }
@@ -33,7 +34,7 @@ pub(super) async fn put(
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
     let (put, reach) = context.replica.read(|state| {
-        let reach = operations::with_settings(state.team_reach(&name), &config);
+        let reach = operations::with_settings(state.access.team_reach(&name), &config);
         let put = operations::put(state, &admin.0, &name, &config)?;
         Ok::<_, AdminApiError>((put, operations::put_reach(state, &admin.0, &name, reach)?))
     })?;

@@ -19,7 +19,7 @@ pub(crate) fn unknown(name: &str) -> AdminApiError {
 }
 
 pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
-    if state.has_team(name) { Ok(()) } else { Err(unknown(name)) }
+    if state.teams.contains(name) { Ok(()) } else { Err(unknown(name)) }
 }
 
 /// Rejects the name of a team's new object, unless it is in the team's namespace.
@@ -81,7 +81,7 @@ pub(crate) fn put_reach(
     name: &str,
     reach: TeamReach,
 ) -> Result<Option<Command>, AdminApiError> {
-    if reach == state.team_reach(name) {
+    if reach == state.access.team_reach(name) {
         return Ok(None);
     }
     checks::version(state, RELEASE_2_0)?;
@@ -91,12 +91,12 @@ pub(crate) fn put_reach(
 
 pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
     let (_, description) =
-        state.teams().find(|(it, _)| *it == name).ok_or_else(|| unknown(name))?;
-    let reach = state.team_reach(name);
+        state.teams.iter().find(|(it, _)| *it == name).ok_or_else(|| unknown(name))?;
+    let reach = state.access.team_reach(name);
     let mut team = Team {
         name: name.to_owned(),
         description: description.clone(),
-        groups: match state.groups_of_team(name) {
+        groups: match state.sso_rules.groups_of_team(name) {
             None if reach.has_all_users => vec!["*".to_owned()],
             listed => listed.unwrap_or_default().to_vec(),
         },
@@ -105,7 +105,7 @@ pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
         warnings: inherited::of_team(name, reach).iter().map(InheritedReach::finding).collect(),
         ..Team::default()
     };
-    for object in state.objects_of(name) {
+    for object in state.teams.objects_of(name) {
         let list = match object {
             TeamObject::Server(_) => &mut team.servers,
             TeamObject::Policy(_) => &mut team.policies,
@@ -115,8 +115,8 @@ pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
         list.extend(state.object_name(object));
     }
     team.servers.sort();
-    for staff in state.staff().filter(|staff| state.now() < staff.expires) {
-        let roles = Vec::from_iter(state.roles_in(staff, Some(name)).map(|role| role.name()));
+    for staff in state.roles.iter().filter(|staff| state.now() < staff.expires) {
+        let roles = Vec::from_iter(state.teams.roles_in(staff, Some(name)).map(|role| role.name()));
         if !roles.is_empty() {
             team.members.push(format!("{} ({})", staff.user, roles.join(", ")));
         }
@@ -127,12 +127,13 @@ pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
 /// Rejects the removal of a team that anything refers to, and names all of that.
 pub(crate) fn check_empty(state: &State, name: &str) -> Result<(), AdminApiError> {
     let team = shown(state, name)?;
-    let locks = state.objects_of(name).filter_map(|object| {
+    let locks = state.teams.objects_of(name).filter_map(|object| {
         if let TeamObject::Lock(id) = object { Some(id.to_string()) } else { None }
     });
-    let members = state.team_members(name).filter(|user| !state.is_sso_role(user)).cloned();
+    let members = state.teams.team_members(name).filter(|user| !state.is_sso_role(user)).cloned();
     let scope = GuardrailScope::Team(name.to_owned());
-    let guardrails = state.guardrails().into_iter().filter(|(_, scopes)| scopes.contains(&scope));
+    let guardrails =
+        state.teams.guardrails().into_iter().filter(|(_, scopes)| scopes.contains(&scope));
     let kinds = [
         ("servers", team.servers),
         ("policies", team.policies),
@@ -145,7 +146,7 @@ pub(crate) fn check_empty(state: &State, name: &str) -> Result<(), AdminApiError
     let mut left = Vec::from_iter(
         kinds.map(|(kind, names)| format!("{kind} {}", listed(names.iter().map(String::as_str)))),
     );
-    left.extend(state.sso_rules_name_team(name).then(|| "SSO rules".to_owned()));
+    left.extend(state.sso_rules.mention_team(name).then(|| "SSO rules".to_owned()));
     if left.is_empty() {
         return Ok(());
     }
@@ -170,7 +171,7 @@ pub(crate) fn objects_to_move(
     }
     for name in &asked.policies {
         policies::operations::check_exists(state, name)?;
-        if to.is_some() && state.is_guardrail(name) {
+        if to.is_some() && state.teams.is_guardrail(name) {
             return Err(AdminApiError::TeamRule(TeamFault::TeamGuardrail));
         }
         objects.push(TeamObject::Policy(name.clone()));

@@ -13,8 +13,9 @@ use crate::grants::export::is_in_files_of;
 
 pub(crate) fn export(state: &State) -> Option<BTreeMap<String, TeamConfig>> {
     let teams = state
-        .teams()
-        .map(|(name, it)| (name.clone(), operations::stated(it, state.team_reach(name))));
+        .teams
+        .iter()
+        .map(|(name, it)| (name.clone(), operations::stated(it, state.access.team_reach(name))));
     Some(BTreeMap::from_iter(teams)).filter(|teams| !teams.is_empty())
 }
 
@@ -34,7 +35,7 @@ impl Planner<'_> {
 
     /// Files that leave a field out withdraw what was stated, and keep what was inherited.
     fn team_reach(&mut self, name: &str, config: &TeamConfig) {
-        let old = self.state.team_reach(name);
+        let old = self.state.access.team_reach(name);
         let inherited = TeamReach {
             capture: if old.is_capture_inherited { old.capture } else { TeamCapture::Cluster },
             approves_guardrails: old.approves_guardrails.filter(|it| *it == ReachOrigin::Inherited),
@@ -56,8 +57,8 @@ impl Planner<'_> {
         let Some(wanted) = &self.wanted.teams else {
             return;
         };
-        for (name, _) in self.state.teams().filter(|(name, _)| !wanted.contains_key(*name)) {
-            if self.request.prune && self.state.objects_of(name).next().is_some() {
+        for (name, _) in self.state.teams.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
+            if self.request.prune && self.state.teams.objects_of(name).next().is_some() {
                 self.at(&["teams"], operations::check_empty(self.state, name));
             }
             let remove = TeamCommand::Remove { actor: self.actor(), name: name.clone() };
@@ -68,7 +69,8 @@ impl Planner<'_> {
     /// Checks that a team exists after the change.
     pub(crate) fn team(&mut self, path: &[&str], name: &str) {
         let is_listed = self.wanted.teams.as_ref().map(|teams| teams.contains_key(name));
-        let stays = self.state.has_team(name) && !(self.request.prune && is_listed == Some(false));
+        let stays =
+            self.state.teams.contains(name) && !(self.request.prune && is_listed == Some(false));
         if is_listed != Some(true) && !stays {
             self.error(path, format!("team `{name}` does not exist; add it under `teams`"));
         }
@@ -76,7 +78,7 @@ impl Planner<'_> {
 
     /// Whether these files leave an object alone, because a team's files describe it.
     pub(crate) fn is_foreign(&self, object: &TeamObject) -> bool {
-        self.state.team_of(object) != self.context.team.as_deref()
+        self.state.teams.team_of(object) != self.context.team.as_deref()
     }
 
     /// Reports what the files have, but may not describe.
@@ -94,15 +96,18 @@ impl Planner<'_> {
             return self.error(&["team"], message);
         }
         let servers = wanted.servers.keys().map(|name| {
-            ("servers", name, state.server_by_name(name).map(|it| state.team_of_server(it.id)))
+            (
+                "servers",
+                name,
+                state.servers.by_name(name).map(|it| state.teams.team_of_server(it.id)),
+            )
         });
-        let policies = wanted
-            .policies
-            .keys()
-            .map(|name| ("policies", name, state.policy(name).map(|_| state.team_of_policy(name))));
+        let policies = wanted.policies.keys().map(|name| {
+            ("policies", name, state.policies.get(name).map(|_| state.teams.team_of_policy(name)))
+        });
         // Central files may have a grant for a team's servers, under a name that is not the team's.
         let grants = wanted.grants.keys().map(|name| {
-            let stored = if team.is_none() { state.grant_by_label(name) } else { None };
+            let stored = if team.is_none() { state.grants.by_label(name) } else { None };
             let of = |grant| {
                 if is_in_files_of(state, grant, None) { None } else { state.team_of_grant(grant) }
             };

@@ -88,8 +88,8 @@ pub(crate) async fn show(
             seen: seen(state, stored.and_then(|it| state.account_named(it)).as_ref(), now),
             role: stored.and_then(|it| Some(state.role_assignment_of(it)?.role)),
             credentials: credentials.into_iter().map(shown).collect(),
-            suspended: stored.is_some_and(|it| state.is_suspended(it)),
-            scim_groups: stored.and_then(|it| state.provisioned_groups(it)),
+            suspended: stored.is_some_and(|it| state.scim.is_suspended(it)),
+            scim_groups: stored.and_then(|it| state.scim.provisioned_groups(it)),
             account: stored.and_then(|it| Some(account(state, state.sso_user(it)?))),
         })
     })?;
@@ -113,7 +113,8 @@ fn grants_of<'s>(
 ) -> Vec<&'s Grant> {
     let by_id = user.into_iter().flat_map(|user| state.grants_of_holder(SetHolder::User(user.id)));
     let by_name = name.into_iter().flat_map(|name| state.grants_of_owner(name));
-    let by_name = by_name.filter(|it| user.is_none() || state.grant_history(&it.id).is_none());
+    let by_name =
+        by_name.filter(|it| user.is_none() || state.directory.grant_history(&it.id).is_none());
     let mut grants = Vec::from_iter(by_id.chain(by_name));
     grants.sort_unstable_by_key(|grant| grant.id);
     grants
@@ -148,7 +149,7 @@ pub(crate) async fn remove(
     let (grants, credentials) = context.replica.read(|state| count(state, &names));
     let has_account = context.replica.read(|state| {
         // A user whose access was revoked piece by piece can still be offboarded.
-        let is_known = || state.scim_user_for(&name).is_some() || state.user_named(&name).is_some();
+        let is_known = || state.scim.user_for(&name).is_some() || state.user_named(&name).is_some();
         state.sso_user(&name).map_or_else(is_known, |known| !known.removed)
             || state.role_assignment_of(&name).is_some()
     });
@@ -184,24 +185,24 @@ pub(crate) async fn remove(
 }
 
 fn servers_with_separate_homes(state: &ClusterState) -> Vec<String> {
-    let servers = state.servers().filter(|it| has_separate_homes(&it.upstream));
+    let servers = state.servers.iter().filter(|it| has_separate_homes(&it.upstream));
     servers.map(|server| server.name.clone()).collect()
 }
 
 fn account(state: &ClusterState, user: &SsoUser) -> api::OwnerAccount {
-    let servers = state.connectors().map(|connector| connector.server);
+    let servers = state.connectors.iter().map(|connector| connector.server);
     let theirs = servers
         .filter(|server| state.credential(Some(&user.owner), &server_tokens(server)).is_some());
-    let blocked = user.grants.iter().filter(|(_, grant)| state.is_revoked(grant));
+    let blocked = user.grants.iter().filter(|(_, grant)| state.grants.is_revoked(grant));
     let blocked = blocked.map(|(server, _)| *server);
-    let blocked = blocked.filter(|id| *id == ServerId::ALL || state.server(id).is_some());
-    let server_name = |id| state.server(&id).map_or("all servers", |it| &it.name).to_owned();
+    let blocked = blocked.filter(|id| *id == ServerId::ALL || state.servers.get(id).is_some());
+    let server_name = |id| state.servers.get(&id).map_or("all servers", |it| &it.name).to_owned();
     api::OwnerAccount {
         subject: user.subject.as_ref().map(|subject| subject.id.clone()),
         groups: if is_unknown_claim(&user.groups) { Vec::new() } else { user.groups.clone() },
         blocked: blocked.map(server_name).collect(),
         removed: user.removed,
-        connected: theirs.filter_map(|id| Some(state.server(&id)?.name.clone())).collect(),
+        connected: theirs.filter_map(|id| Some(state.servers.get(&id)?.name.clone())).collect(),
     }
 }
 
@@ -211,6 +212,6 @@ pub(crate) fn seen(
     account: Option<&Account>,
     now: Micros,
 ) -> BTreeMap<String, u64> {
-    let sums = account.into_iter().flat_map(|account| state.label_totals(account, now));
+    let sums = account.into_iter().flat_map(|account| state.labels.totals(account, now));
     sums.map(|(label, bytes)| (label.to_owned(), bytes)).collect()
 }

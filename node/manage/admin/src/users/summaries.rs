@@ -40,13 +40,15 @@ pub(super) async fn list(
 /// Merges the four tables by their users' keys.
 fn names_from<'s>(state: &'s ClusterState, first: &str) -> impl Iterator<Item = RowsOfName<'s>> {
     let key = UserKey::of(first);
-    let mut roles = Vec::from_iter(state.staff().filter(|role| UserKey::of(&role.user) >= key));
+    let mut roles =
+        Vec::from_iter(state.roles.iter().filter(|role| UserKey::of(&role.user) >= key));
     roles.sort_by_cached_key(|role| UserKey::of(&role.user));
     let mut roles = roles.into_iter().map(|role| (&*role.user, role)).peekable();
-    let mut accounts = state.sso_users_from(key.clone()).map(|it| (&*it.owner, it)).peekable();
-    let grants = state.grants_by_owner_from(key);
+    let mut accounts =
+        state.sso_users.starting_at(key.clone()).map(|it| (&*it.owner, it)).peekable();
+    let grants = state.grants.by_owner_from(key);
     let mut grants = grants.filter_map(|it| Some((it.owner.as_deref()?, it))).peekable();
-    let credentials = state.credentials_after(Some(first.to_owned()), String::new());
+    let credentials = state.credentials.after(Some(first.to_owned()), String::new());
     let mut credentials = credentials.filter_map(|it| Some((it.owner.as_deref()?, it))).peekable();
     iter::from_fn(move || {
         let next = [
@@ -82,7 +84,7 @@ fn summaries(state: &ClusterState, rows: &RowsOfName<'_>) -> Vec<UserSummary> {
         let new = || UserSummary {
             id: state.select_user(name).ok().map(|user| user.id.to_string()),
             name: account.unwrap_or(name).to_owned(),
-            suspended: state.is_suspended(name),
+            suspended: state.scim.is_suspended(name),
             ..UserSummary::default()
         };
         add(users.entry(account).or_insert_with(new));

@@ -154,12 +154,13 @@ pub(crate) fn bearer_of(
     // Look the token up locally, so that unauthenticated requests never cause a query to the
     // leader.
     let hash = token.hash();
-    let known = |state: &ClusterState| match state.ticket(&hash) {
+    let known = |state: &ClusterState| match state.tickets.get(&hash) {
         Some(ticket) => {
             matches!(ticket.holder, TicketHolder::Role(..)).then_some(AdminCredential::Login(hash))
         }
         None => state
-            .roles_with_token(hash)
+            .roles
+            .with_token(hash)
             .next()
             .map(|staff| AdminCredential::User(staff.user.clone(), hash)),
     };
@@ -275,7 +276,7 @@ fn holder(
         AdminCredential::Directory(_) => return Err(AdminApiError::RoleOver),
         AdminCredential::User(user, token) => (user.clone(), *token),
         AdminCredential::Login(hash) => {
-            match context.replica.read(|state| state.ticket(hash).cloned()) {
+            match context.replica.read(|state| state.tickets.get(hash).cloned()) {
                 Some(Ticket {
                     holder: TicketHolder::Role(user, token),
                     until,
@@ -288,7 +289,7 @@ fn holder(
     };
     let is_theirs = |staff: &&RoleAssignment| staff.user == user;
     let staff =
-        context.replica.read(|state| state.roles_with_token(token).find(is_theirs).cloned());
+        context.replica.read(|state| state.roles.with_token(token).find(is_theirs).cloned());
     let staff = staff.ok_or(AdminApiError::RoleOver)?;
     check_not_shut_out(context, &user)?;
     (now < staff.expires).then_some(staff).ok_or(AdminApiError::TokenExpired)
@@ -298,7 +299,7 @@ fn holder(
 pub(crate) fn check_not_shut_out(context: &AdminContext, user: &str) -> Result<(), AccessRefusal> {
     let now = respond::now(context);
     context.replica.whole().read(|state| {
-        if state.is_suspended(user) {
+        if state.scim.is_suspended(user) {
             Err(AccessRefusal::Suspended)
         } else if state.is_user_locked(user, now) {
             Err(AccessRefusal::Locked)

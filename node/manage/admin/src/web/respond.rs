@@ -247,7 +247,7 @@ pub(crate) fn endpoint(context: &AdminContext, state: &State, server: ServerId) 
     if server == ServerId::ALL {
         return format!("{base}/mcp/");
     }
-    if state.server(&server).is_some_and(|it| it.upstream.is_hooks()) {
+    if state.servers.get(&server).is_some_and(|it| it.upstream.is_hooks()) {
         return format!("{base}/hooks/");
     }
     endpoint_at(context, &Uuid::from_bytes(server.0).to_string())

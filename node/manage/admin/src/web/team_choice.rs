@@ -49,7 +49,7 @@ pub(super) fn choose(
         (TeamUse::Any, _, [_, ..]) => Ok(None),
         (TeamUse::Scoped, Some(team), _) => {
             require_in(context, staff, Some(&team), needed)?;
-            let exists = context.replica.read(|state| state.has_team(&team));
+            let exists = context.replica.read(|state| state.teams.contains(&team));
             exists.then(|| Some(team.clone())).ok_or(AdminApiError::TeamUnknown(team))
         }
         (TeamUse::Closed, Some(_), _) if !is_about_cluster => {
@@ -69,7 +69,7 @@ pub(super) fn choose(
 fn own_teams(state: &State, staff: Option<&RoleAssignment>, needed: Permission) -> Vec<String> {
     let roles = staff.into_iter().flat_map(|staff| state.further_roles(&staff.user));
     let teams = roles.filter(|it| it.role.may(needed)).filter_map(|it| it.team.clone());
-    let mut teams = Vec::from_iter(teams.filter(|team| state.has_team(team)));
+    let mut teams = Vec::from_iter(teams.filter(|team| state.teams.contains(team)));
     teams.sort();
     teams.dedup();
     teams
@@ -94,8 +94,12 @@ fn require_in(
     let (central, in_team, is_limited) = context.replica.whole().read(|state| match staff {
         None => (vec![StaffRole::Administrator], Vec::new(), false),
         Some(staff) => (
-            Vec::from_iter(state.roles_in(staff, None)),
-            if team.is_some() { Vec::from_iter(state.roles_in(staff, team)) } else { Vec::new() },
+            Vec::from_iter(state.teams.roles_in(staff, None)),
+            if team.is_some() {
+                Vec::from_iter(state.teams.roles_in(staff, team))
+            } else {
+                Vec::new()
+            },
             !state.role_servers(&staff.user).is_empty(),
         ),
     });

@@ -157,7 +157,7 @@ impl UploadRound {
                 Uploader::new(self.on_runtime(async move { rollback::open_writer(&node).await })??)
             }
         };
-        let pruned = self.node()?.cluster.read(|state| state.pruned().cloned());
+        let pruned = self.node()?.cluster.read(|state| state.log.pruned().cloned());
         // An erasure does not wait for the records, nor do they for the keys.
         let keys = self.upload_day_keys(uploader.writer(), &erasable, &mut memory.day_keys);
         let may_overwrite = uploader.check_store()? == Overwriting::Accepted;
@@ -253,7 +253,7 @@ impl UploadRound {
         // This fails if the copy may have entries of the next leader.
         let now = self.node()?.identity.clock.moment();
         let term = state.applied().map_or(0, |entry| entry.term);
-        let pruned = state.pruned().map_or(0, |pruned| pruned.before);
+        let pruned = state.log.pruned().map_or(0, |pruned| pruned.before);
         let state_due = now.after(STATE_EVERY);
         let current = match points.take().filter(|it| it.term == term) {
             Some(current) => current,

@@ -79,7 +79,9 @@ async fn count_records(audit_log: &AuditLog) {
 /// Continues an unfinished baseline, but not for so long that checkpoints are delayed.
 async fn write_baseline(audit_log: &AuditLog) {
     for _ in 0..BASELINE_ENTRIES_AT_ONCE {
-        if !audit_log.cluster.status().leads || !audit_log.cluster.read(State::baseline_is_due) {
+        if !audit_log.cluster.status().leads
+            || !audit_log.cluster.read(|state| state.log.baseline_is_due())
+        {
             return;
         }
         if let Err(error) = audit_log.cluster.commit(&Command::Baseline).await {
@@ -199,7 +201,7 @@ async fn write_tiles(audit_log: Arc<AuditLog>) {
         // Skip this while the node's audit log has gaps.
         if audit_log.cluster.reach().borrow().whole {
             let log = audit_log.identity.dir.log();
-            let pruned = audit_log.cluster.read(|state| state.local_boundary().cloned());
+            let pruned = audit_log.cluster.read(|state| state.log.local_boundary().cloned());
             let roots = audit_log.cluster.tile_roots().since(reached >> TILE_HEIGHT);
             let extend = move || extend_tiles(tiles, &log, size, &roots, pruned);
             let extended = if size.saturating_sub(reached) > TILES_BEHIND_MAX {
@@ -280,8 +282,9 @@ async fn seal(audit_log: &AuditLog) -> Option<u64> {
     }
     let now = audit_log.gateway.replica.now();
     // On an idle cluster, this is also the entry that ends requested access.
-    let is_due =
-        |state: &State| state.head().is_some_and(Head::seal_is_due) || state.has_access_to_end(now);
+    let is_due = |state: &State| {
+        state.head().is_some_and(Head::seal_is_due) || state.grants.has_access_to_end(now)
+    };
     let due = audit_log.cluster.read(is_due);
     // Another `seal` record may already cover everything, but not be signed yet.
     let sealed = || audit_log.cluster.read(|state| state.head().map(Head::sealed_size));
@@ -334,7 +337,7 @@ pub async fn write_trust_file(audit_log: Arc<AuditLog>) {
 /// signatures.
 pub fn trust_text(audit_log: &AuditLog) -> Option<String> {
     let voters: Option<Vec<(String, VerifierKey)>> = audit_log.cluster.read(|state| {
-        let members = state.members().nodes.iter();
+        let members = state.cluster.members().nodes.iter();
         members
             .filter(|member| member.role == MemberRole::Voter)
             .map(|member| {

@@ -88,9 +88,9 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     }
     let (is_possible, from, previous) = cluster.read(|state| {
         (
-            state.version() >= CUSTODY && !state.user_import_is_due(),
-            state.local_boundary().map_or(0, |boundary| boundary.before),
-            state.evicted().map(|evicted| evicted.catalog),
+            state.version() >= CUSTODY && !state.directory.is_import_due(),
+            state.log.local_boundary().map_or(0, |boundary| boundary.before),
+            state.log.evicted().map(|evicted| evicted.catalog),
         )
     });
     // Payloads that this node is still fetching could not be compared.
@@ -133,8 +133,8 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
 async fn follow(audit_log: &AuditLog, progress: &mut EvictionProgress) -> EvictionResult<()> {
     let done = progress.done;
     let news = audit_log.cluster.read(|state| {
-        let evicted = &state.evicted()?.boundary;
-        let pruned = state.pruned();
+        let evicted = &state.log.evicted()?.boundary;
+        let pruned = state.log.pruned();
         let both = (pruned.map_or(0, |pruned| pruned.before), evicted.before);
         let size = state.head().map(Head::size)?;
         (both != done).then(|| (both, size, evicted.clone(), pruned.cloned()))
@@ -243,7 +243,7 @@ async fn delete_segments(
 /// Deletes the payload files that no record from `before` on refers to, and returns their number.
 /// Their payloads were compared together with their segments.
 async fn delete_payloads(audit_log: &AuditLog, before: u64) -> EvictionResult<u64> {
-    let open = |state: &State| Some((state.payload_file()?.file, state.head()?.size()));
+    let open = |state: &State| Some((state.log.payload_file()?.file, state.head()?.size()));
     let Some((open, size)) = audit_log.cluster.read(open) else {
         return Ok(0);
     };

@@ -43,10 +43,10 @@ impl ExpiryInputs {
         Some(Self {
             log_time: state.now(),
             size: state.head().map_or(0, Head::size),
-            pruned: state.pruned().map_or(0, |pruned| pruned.before),
+            pruned: state.log.pruned().map_or(0, |pruned| pruned.before),
             retention: Duration::from_micros(state.capture().retention_us).max(at_least),
-            held_from: state.earliest_hold().map(|(_, from)| from),
-            open: state.payload_file()?,
+            held_from: state.legal_holds.earliest().map(|(_, from)| from),
+            open: state.log.payload_file()?,
         })
     }
 }

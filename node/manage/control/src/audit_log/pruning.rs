@@ -62,7 +62,7 @@ struct PruneProgress {
 /// checkpoint covers the pruning record. Without that checkpoint, the log would appear truncated.
 fn allowed(audit_log: &AuditLog, done: &mut PruneProgress) -> Option<u64> {
     let told = |state: &State| {
-        let before = state.pruned().map(|pruned| pruned.before);
+        let before = state.log.pruned().map(|pruned| pruned.before);
         before.zip(state.head().map(Head::size))
     };
     let (before, size) = audit_log.cluster.read(told)?;

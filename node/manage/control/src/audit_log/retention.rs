@@ -83,9 +83,9 @@ pub async fn archive(audit_log: &AuditLog, before: u64) -> Result<(), SegmentCop
 /// The limits of automatic pruning: the time before which records may be deleted, and the first
 /// record that an export still needs. `None` if pruning is not due.
 fn limits(state: &State, now: Micros) -> Option<(Micros, u64)> {
-    let expired = state.pruning_due(now)?;
-    let held = state.earliest_hold().map(|(_, from)| Micros(from.0.saturating_sub(1)));
-    let needed = state.slowest_export().map(|one| one.position.oldest_needed);
+    let expired = state.settings.pruning_due(now)?;
+    let held = state.legal_holds.earliest().map(|(_, from)| Micros(from.0.saturating_sub(1)));
+    let needed = state.destinations.slowest_export().map(|one| one.position.oldest_needed);
     Some((held.map_or(expired, |held| held.min(expired)), needed.unwrap_or(u64::MAX)))
 }
 
@@ -96,8 +96,11 @@ pub async fn prune_daily(audit_log: Arc<AuditLog>) {
     while !audit_log.gateway.health.stops_within(CHECK_EVERY).await {
         let now = audit_log.gateway.replica.now();
         let (due, terms) = audit_log.cluster.read(|state| {
-            let hold = state.earliest_hold().map(|(_, from)| from);
-            (limits(state, now), (state.retention_us(), hold, state.destinations().count()))
+            let hold = state.legal_holds.earliest().map(|(_, from)| from);
+            (
+                limits(state, now),
+                (state.settings.retention_us(), hold, state.destinations.iter().count()),
+            )
         });
         let is_early =
             last_attempt.is_some_and(|(next, then)| then == terms && clock.moment() < next);
@@ -120,7 +123,10 @@ async fn prune_expired(audit_log: &AuditLog, time: Micros, at_most: u64) -> Resu
     let found = prunable(audit_log, time, at_most).await;
     let (pruned, since) = found.map_err(|error| with_causes(&error))?;
     let before = pruned.before;
-    if audit_log.cluster.read(|state| before <= state.pruned().map_or(0, |pruned| pruned.before)) {
+    if audit_log
+        .cluster
+        .read(|state| before <= state.log.pruned().map_or(0, |pruned| pruned.before))
+    {
         return Ok(());
     }
     archive(audit_log, before).await.map_err(|error| with_causes(&error))?;

@@ -52,8 +52,9 @@ pub(crate) async fn open_writer(audit_log: &AuditLog) -> Result<ArchiveWriter, A
             check_whole(audit_log)?;
             // A new prefix for the records alone would leave the lost records' keys to be deleted.
             let place = keys_place(&audit_log.identity.config.archive);
-            let has_lost_keys =
-                |state: &State| state.losses().iter().any(|it| it.loss.keys_place == place);
+            let has_lost_keys = |state: &State| {
+                state.recovery.losses().iter().any(|it| it.loss.keys_place == place)
+            };
             if audit_log.cluster.read(has_lost_keys) {
                 return Err(ArchiveError::HasLostRecords);
             }
@@ -100,7 +101,7 @@ async fn record(audit_log: &AuditLog, lost: &LostRecords) {
     let health = &audit_log.gateway.health;
     let loss = log_loss(lost, &audit_log.identity.config.archive);
     let known = cluster.read(|state| {
-        state.losses().iter().find(|it| it.loss.keys_place == loss.keys_place).copied()
+        state.recovery.losses().iter().find(|it| it.loss.keys_place == loss.keys_place).copied()
     });
     if known.is_some_and(|known| known.loss.root == loss.root) {
         return;
@@ -110,7 +111,7 @@ async fn record(audit_log: &AuditLog, lost: &LostRecords) {
     let is_explained = on_thread(explain).await.unwrap_or(false);
     let actor = GATEWAY_ACTOR.to_owned();
     let terms = lock_terms(&loss);
-    let has_lock = cluster.read(|state| state.lock(terms.id).is_some());
+    let has_lock = cluster.read(|state| state.locks.get(terms.id).is_some());
     let command: Command = match (is_explained, cluster.read(State::version) >= RELEASE_2_0) {
         (true, true) if known.is_none() => {
             RecoveryCommand::LossFound { actor, loss, lock: None }.into()

@@ -37,7 +37,7 @@ pub async fn run_when_due(audit_log: Arc<AuditLog>) {
 /// The log size, if the import is due. The baseline must be complete first, because it has the IDs
 /// that the upgrade assigned.
 fn size_if_due(state: &State) -> Option<u64> {
-    let is_due = state.user_import_is_due() && !state.baseline_is_due();
+    let is_due = state.directory.is_import_due() && !state.log.baseline_is_due();
     is_due.then_some(state.head()?.size())
 }
 

@@ -106,7 +106,7 @@ pub async fn finish_interrupted(probe: Arc<NodeStatusProbe>) {
     let health = &probe.gateway.health;
     let mut seen = None;
     while !health.stops_within(ABANDONED_AFTER).await {
-        let pending = probe.cluster.read(State::pending_ca);
+        let pending = probe.cluster.read(|state| state.recovery.pending_ca());
         let is_abandoned = pending.is_some() && std::mem::replace(&mut seen, pending) == pending;
         if !is_abandoned || !probe.cluster.status().leads {
             continue;
@@ -135,7 +135,7 @@ fn unfinished(probe: &NodeStatusProbe) -> Result<Option<Authority>, AuthorityErr
     let origin = &probe.identity.config.cluster.origin;
     let next = dir.next_authority(origin)?;
     // Earlier releases left only the file.
-    let Some(pending) = probe.cluster.read(State::pending_ca) else {
+    let Some(pending) = probe.cluster.read(|state| state.recovery.pending_ca()) else {
         return Ok(next);
     };
     let mut held = next.into_iter().chain([dir.authority(origin)?]);
@@ -249,7 +249,7 @@ fn take(probe: &NodeStatusProbe, step: AuthorityStep, text: &str) -> Result<(), 
     let is_new = |other: &CaCertificate| other.fingerprint() == new.fingerprint();
     let _one_at_a_time = identity.changes.lock();
     let used = dir.authority(origin)?;
-    let pending = probe.cluster.read(State::pending_ca);
+    let pending = probe.cluster.read(|state| state.recovery.pending_ca());
     if pending.is_none_or(|pending| pending.fingerprint != new.fingerprint().0) {
         return Err(AuthorityError::Replaced);
     }

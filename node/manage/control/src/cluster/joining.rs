@@ -327,7 +327,9 @@ async fn let_in(
     }
     // A node that joined during a CA rotation would trust only one of the two CAs.
     let changing = entrance.identity.dir.next_authority(&entrance.identity.config.cluster.origin);
-    if !matches!(changing, Ok(None)) || entrance.replica.read(State::pending_ca).is_some() {
+    if !matches!(changing, Ok(None))
+        || entrance.replica.read(|state| state.recovery.pending_ca()).is_some()
+    {
         return Err("the cluster CA is being rotated; try again".to_owned());
     }
     // Check the version before the token is consumed.

@@ -235,7 +235,7 @@ impl SecretAdmission<'_> {
         name: &str,
         key: &[u8; 32],
     ) -> Result<(JoinTokenId, bool), String> {
-        let mut tokens = state.join_tokens();
+        let mut tokens = state.join_tokens.iter();
         let used = tokens.find(|token| {
             let joined = token.joined.as_ref();
             joined.is_some_and(|node| node.certificate == *key && node.name == name)
@@ -243,7 +243,7 @@ impl SecretAdmission<'_> {
         if let Some(token) = used {
             return Ok((token.id, true));
         }
-        let admitted = state.highest_node();
+        let admitted = state.cluster.highest_node();
         let listed = self.identity.config.bootstrap.nodes.len();
         if !usize::try_from(admitted).is_ok_and(|admitted| admitted < listed) {
             return Err(format!(
@@ -258,7 +258,7 @@ impl SecretAdmission<'_> {
             let id = format!("bootstr{:04}{attempt}", admitted.saturating_add(1));
             id.as_bytes().try_into().ok().map(JoinTokenId)
         });
-        let stored = |id| state.join_tokens().find(|token| token.id == id);
+        let stored = |id| state.join_tokens.iter().find(|token| token.id == id);
         let is_valid =
             |id: &JoinTokenId| stored(*id).is_some_and(|token| state.now() < token.expires);
         let valid = ids.clone().find(is_valid).map(|id| (id, true));

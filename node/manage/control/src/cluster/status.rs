@@ -259,7 +259,7 @@ impl NodeStatusProbe {
         // A member that does not respond is down or slow, and catches up later.
         let late: Vec<NodeId> = join_all(asked).await.into_iter().flatten().collect();
         self.cluster.read(|state| {
-            let members = state.members().nodes.iter();
+            let members = state.cluster.members().nodes.iter();
             let late = members.filter(|member| late.contains(&member.node.into()));
             late.map(|member| member.name.clone()).collect()
         })

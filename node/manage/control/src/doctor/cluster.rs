@@ -55,13 +55,15 @@ pub(super) fn check(
         found.push(not_ready(&probe.identity.config.node.name, "removed"));
     }
     let bootstrap = &probe.identity.config.bootstrap;
-    let admitted = probe.cluster.read(State::highest_node) as usize;
+    let admitted = probe.cluster.read(|state| state.cluster.highest_node()) as usize;
     let is_member = |name: &str| status.members.values().any(|one| one.peer.name == name);
     let absent = bootstrap.members().filter(|(name, _)| !is_member(name));
     // Once the cluster has formed, a listed node that is no member was removed on purpose.
     let awaited =
         if admitted < bootstrap.nodes.len() { Vec::from_iter(absent) } else { Vec::new() };
-    let remedy = match probe.cluster.read(State::two_person) == TwoPersonMode::Everything {
+    let remedy = match probe.cluster.read(|state| state.changes.two_person_mode())
+        == TwoPersonMode::Everything
+    {
         true => {
             "put an approved token from `tollbook cluster token` into its \
                  `bootstrap.join_token_file`"
@@ -81,7 +83,7 @@ pub(super) fn check(
                        both the former and the new ones; the leader finishes it once they respond";
         found.push(Diagnosis::error("peers", message));
     }
-    if probe.cluster.read(State::pending_ca).is_some() {
+    if probe.cluster.read(|state| state.recovery.pending_ca()).is_some() {
         let message = "a rotation of the cluster CA is not finished, so the former CA is still \
                        trusted; the leader finishes it once every member responds";
         found.push(Diagnosis::warning("cluster_ca", message));

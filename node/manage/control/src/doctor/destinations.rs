@@ -44,5 +44,5 @@ pub(super) fn check(state: &State, reports: &BTreeMap<NodeId, NodeReport>) -> Ve
         }
         DeliveryState::Delivered(_) | DeliveryState::Untried => None,
     };
-    state.destinations().filter_map(finding).collect()
+    state.destinations.iter().filter_map(finding).collect()
 }

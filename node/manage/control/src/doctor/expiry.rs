@@ -9,7 +9,7 @@ use tollbook_api::Diagnosis;
 pub(super) fn check(gateway: &Gateway) -> Vec<Diagnosis> {
     let now = gateway.clock.wall();
     let mut found = Vec::new();
-    let servers: Vec<_> = gateway.replica.read(|state| state.servers().cloned().collect());
+    let servers: Vec<_> = gateway.replica.read(|state| state.servers.iter().cloned().collect());
     for server in servers {
         let expiry = gateway.replica.read(|state| connection_expiry(state, &server.id));
         if let Some(expiry) = expiry.filter(|expiry| expiry.is_near(now)) {

@@ -31,7 +31,7 @@ const FAULTS: [(&str, [&str; 2], &str); 4] = [
 
 pub(super) fn check(state: &State) -> Vec<Diagnosis> {
     let mut found = Vec::new();
-    for policy in state.policies() {
+    for policy in state.policies.iter() {
         for (original, marks, fault) in FAULTS {
             if marks.iter().all(|mark| policy.text.contains(mark)) {
                 let message = format!(

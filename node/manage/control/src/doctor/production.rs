@@ -90,8 +90,8 @@ static REQUIREMENTS: [Requirement; 25] = [
                  the provider",
         test: RequirementTest::Settings(|it| {
             let is_on =
-                it.state.scim_setting().is_some_and(|it| it.is_enabled && it.token.is_some());
-            of_setting(is_on && it.state.has_scim_users())
+                it.state.scim.setting().is_some_and(|it| it.is_enabled && it.token.is_some());
+            of_setting(is_on && it.state.scim.has_users())
         }),
     },
     Requirement {
@@ -112,7 +112,7 @@ static REQUIREMENTS: [Requirement; 25] = [
         text: "Every change needs a second user's approval",
         advice: "run `tollbook two-person everything`",
         test: RequirementTest::Settings(|it| {
-            of_setting(it.state.two_person() == TwoPersonMode::Everything)
+            of_setting(it.state.changes.two_person_mode() == TwoPersonMode::Everything)
         }),
     },
     Requirement {
@@ -120,7 +120,7 @@ static REQUIREMENTS: [Requirement; 25] = [
         text: "The recovery key has been saved",
         advice: "run `tollbook seal recovery-key`, and store the key away from the nodes",
         test: RequirementTest::Settings(|it| {
-            of_setting(it.state.vault().is_some_and(|vault| vault.shown))
+            of_setting(it.state.credentials.vault().is_some_and(|vault| vault.shown))
         }),
     },
     Requirement {
@@ -141,14 +141,16 @@ static REQUIREMENTS: [Requirement; 25] = [
         text: "Audit records have a retention period",
         advice: "run `tollbook audit retention` with the period that applies to you, or skip \
                  this item if you retain records forever",
-        test: RequirementTest::Settings(|it| of_setting(it.state.retention_us().is_some())),
+        test: RequirementTest::Settings(|it| {
+            of_setting(it.state.settings.retention_us().is_some())
+        }),
     },
     Requirement {
         id: "lock_period",
         text: "The archive locks records for their whole retention period",
         advice: "set `archive.lock_period` to at least the retention of audit records",
         test: RequirementTest::Settings(|it| {
-            match (it.config.archive.lock_period, it.state.retention_us()) {
+            match (it.config.archive.lock_period, it.state.settings.retention_us()) {
                 (Some(lock), Some(retention)) => {
                     of_setting(lock >= Duration::from_micros(retention))
                 }

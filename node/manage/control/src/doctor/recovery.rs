@@ -21,15 +21,15 @@ pub fn next_steps(nodes: usize) -> Vec<String> {
 }
 
 pub(super) fn check(state: &State, now: Micros) -> Vec<Diagnosis> {
-    let mut found = Vec::from_iter(state.losses().iter().filter_map(check_loss));
-    let is_of_loss = |id| state.losses().iter().any(|known| known.lock == Some(id));
-    let mut locks = state.locks(now).map(|lock| &lock.terms);
+    let mut found = Vec::from_iter(state.recovery.losses().iter().filter_map(check_loss));
+    let is_of_loss = |id| state.recovery.losses().iter().any(|known| known.lock == Some(id));
+    let mut locks = state.locks.active(now).map(|lock| &lock.terms);
     if locks.any(|lock| lock.source == LockSource::Recovery && !is_of_loss(lock.id)) {
-        let steps = next_steps(state.members().nodes.len()).join("; then ");
+        let steps = next_steps(state.cluster.members().nodes.len()).join("; then ");
         let message = format!("calls are locked since a restore or a recovery; {steps}");
         found.push(Diagnosis::warning("recovery", message));
     }
-    found.extend(state.lost_marks(now).map(|(name, until)| {
+    found.extend(state.recovery.lost_marks(now).map(|(name, until)| {
         let message = format!(
             "the marks `{name}` were lost in a restore or a recovery, so the rules that test them \
              deny until {}; to accept that earlier calls can be repeated, run `tollbook policy \

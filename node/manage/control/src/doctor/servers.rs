@@ -50,16 +50,22 @@ pub fn failing_servers(senders: &Senders) -> BTreeMap<String, String> {
         })
     };
     gateway.replica.read_copy(|state| {
-        state.servers().filter_map(|server| Some((server.name.clone(), failure(server)?))).collect()
+        state
+            .servers
+            .iter()
+            .filter_map(|server| Some((server.name.clone(), failure(server)?)))
+            .collect()
     })
 }
 
 /// Each server with quarantined tools that no one has reviewed, and what to do about them.
 pub fn quarantines(state: &State) -> Vec<(String, String)> {
     let of_server = |server: &Server| {
-        let unreviewed = state.pins_of(server.id).filter(|tool| {
+        let unreviewed = state.tools.pins_of(server.id).filter(|tool| {
             state.is_quarantined(tool)
-                && state.awaited(tool).is_some_and(|it| !state.is_rejected(server.id, it.hash))
+                && state
+                    .pending_definition(tool)
+                    .is_some_and(|it| !state.annotations.is_rejected(server.id, it.hash))
         });
         let name = &server.name;
         let subject = match unreviewed.count() {
@@ -70,7 +76,7 @@ pub fn quarantines(state: &State) -> Vec<(String, String)> {
         let advice = format!("review the change with `tollbook server tools {name}`");
         Some((name.clone(), format!("{subject} quarantined, so calls are denied; {advice}")))
     };
-    state.servers().filter_map(of_server).collect()
+    state.servers.iter().filter_map(of_server).collect()
 }
 
 /// Connects to each server, and sends no request. Returns the findings by the server's name.
@@ -79,7 +85,8 @@ pub(super) async fn connect_to_all(gateway: &Gateway) -> BTreeMap<String, Diagno
     let outages = gateway.outages();
     let servers: Vec<(String, Upstream, Option<String>)> = gateway.replica.read_copy(|state| {
         let all = state
-            .servers()
+            .servers
+            .iter()
             .filter(|one| !one.upstream.is_hooks() && !outages.contains_key(&one.name));
         all.map(|one| (one.name.clone(), one.upstream.clone(), gateway.health.list_failure(one)))
             .collect()
@@ -109,7 +116,7 @@ pub(super) fn check_role(state: &State, role: Option<AwsRole>) -> Option<Diagnos
     let is_unlimited = |server: &&Server| {
         server.upstream.stdio().is_some_and(|it| it.network().is_none_or(|limit| limit.observe))
     };
-    let servers = state.servers().filter(is_unlimited);
+    let servers = state.servers.iter().filter(is_unlimited);
     let names: Vec<&str> = servers.map(|server| server.name.as_str()).collect();
     let message = format!(
         "these stdio servers have no network limit, so they can obtain the credentials of \

@@ -12,13 +12,14 @@ const NAMED_MAX: usize = 10;
 
 #[must_use]
 pub fn notes(state: &State) -> Vec<String> {
-    let (_, sso_rules) = state.sso_rule_parts().unwrap_or_default();
+    let (_, sso_rules) = state.sso_rules.parts().unwrap_or_default();
     let teams = sso_rules.keys().map(String::as_str);
     let without_groups = listed(teams.filter(|team| !state.may_team_reach_users(team)));
     let of_teams = Vec::from_iter(
-        state.policies().filter(|policy| state.team_of_policy(&policy.name).is_some()),
+        state.policies.iter().filter(|policy| state.teams.team_of_policy(&policy.name).is_some()),
     );
-    let guardrails = Vec::from_iter(state.policies().filter(|it| state.is_guardrail(&it.name)));
+    let guardrails =
+        Vec::from_iter(state.policies.iter().filter(|it| state.teams.is_guardrail(&it.name)));
     let checking = checking_guardrails(state);
     let redacting = of_teams.iter().filter(|policy| redacts_for(policy, &checking));
     let has_own_audit = of_teams.iter().any(|policy| {
@@ -57,7 +58,7 @@ pub fn redacts_what_guardrails_check(state: &State, policy: &Policy) -> bool {
 }
 
 fn checking_guardrails(state: &State) -> Vec<Json> {
-    let guardrails = state.policies().filter(|it| state.is_guardrail(&it.name));
+    let guardrails = state.policies.iter().filter(|it| state.teams.is_guardrail(&it.name));
     guardrails.filter_map(|it| parsed(it, "\"check\"")).collect()
 }
 

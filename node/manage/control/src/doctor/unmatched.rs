@@ -18,13 +18,13 @@ pub(super) struct UnmatchedRules(BTreeMap<[u8; 32], Option<Diagnosis>>);
 
 impl UnmatchedRules {
     pub(super) fn updated(&self, state: &State, health: &Health) -> Self {
-        let tools_digests = BTreeMap::from_iter(state.servers().map(|server| {
-            let mut digest = Sha256::new_with_prefix(state.inventory_hash(server.id));
+        let tools_digests = BTreeMap::from_iter(state.servers.iter().map(|server| {
+            let mut digest = Sha256::new_with_prefix(state.tools.inventory_hash(server.id));
             health.withdrawn_tools(server.id).iter().for_each(|name| digest.update(name));
             (server.id, digest.finalize())
         }));
         let mut all = BTreeMap::new();
-        for policy in state.policies() {
+        for policy in state.policies.iter() {
             let servers = governed_servers(state, &policy.name);
             if servers.is_empty() {
                 continue;

@@ -34,7 +34,7 @@ fn offboarded_with_access(state: &State) -> Option<Diagnosis> {
         state.role_assignment_of(name).is_some()
             || state.grants_of_owner(name).any(|grant| grant.revoked_at.is_none())
     };
-    let offboarded = state.sso_users().filter(|user| user.removed).map(|user| &*user.owner);
+    let offboarded = state.sso_users.iter().filter(|user| user.removed).map(|user| &*user.owner);
     let users = listed(offboarded.filter(has_access))?;
     let message = format!(
         "offboarded users have a grant or a role: {users}; run `tollbook user remove` again, or \
@@ -48,7 +48,7 @@ fn grants_needing_user(state: &State) -> Option<Diagnosis> {
     if state.version() < RELEASE_2_0 {
         return None;
     }
-    let alone = state.grants_needing_user(state.grants_after(""));
+    let alone = state.grants_needing_user(state.grants.after_label(""));
     let grants = listed(alone.iter().map(|(grant, _)| &*grant.label))?;
     let message = format!(
         "grants use data labels without a user, so what their agents read elsewhere does not \

@@ -50,7 +50,7 @@ pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
 }
 
 fn next_move(state: &State) -> Option<(ServerPut, Vec<ExtractedKey>)> {
-    state.servers().find_map(|server| planned_move(state, server))
+    state.servers.iter().find_map(|server| planned_move(state, server))
 }
 
 /// `None` unless the server has keys, and would work as before without them.
@@ -63,7 +63,7 @@ fn planned_move(state: &State, server: &Server) -> Option<(ServerPut, Vec<Extrac
     };
     // An OAuth connection is for one URL.
     let ends_oauth =
-        state.connector(&server.id).is_some() && upstream.url() != server.upstream.url();
+        state.connectors.get(&server.id).is_some() && upstream.url() != server.upstream.url();
     if keys.is_empty()
         || ends_oauth
         || !keys.iter().all(is_storable)

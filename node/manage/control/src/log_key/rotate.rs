@@ -82,7 +82,7 @@ async fn prepare(
     };
     let key = identity.log_keys.plugin_key(origin, &name).await?;
     let text = key.to_string();
-    if audit_log.cluster.read(|state| state.has_had_log_key(&text)) {
+    if audit_log.cluster.read(|state| state.cluster.has_had_log_key(&text)) {
         return Err(LogKeyError::Reused);
     }
     let new = LogKeyRef { key, plugin_key };

@@ -16,10 +16,10 @@ use super::{LogKeyRef, LogKeyStore};
 
 /// The key for a checkpoint of this size. `None` before the audit log exists.
 fn key_at(state: &State, size: u64) -> Option<LogKeyRef> {
-    let changes = state.log_key_changes();
+    let changes = state.cluster.log_key_changes();
     let (key, plugin_key) = match changes.iter().rfind(|change| change.index < size) {
         Some(change) => (&change.log_key, change.plugin_key.clone()),
-        None => (&state.genesis()?.log_key, None),
+        None => (&state.cluster.genesis()?.log_key, None),
     };
     let key = VerifierKey::parse(key).ok()?;
     Some(LogKeyRef { key, plugin_key })
@@ -32,7 +32,7 @@ pub fn current(state: &State) -> Option<LogKeyRef> {
 
 /// The keys for the node's trust file: the current one, and its predecessors back to the last leak.
 pub fn trusted(state: &State) -> Option<Vec<VerifierKey>> {
-    let newest_first = state.log_key_changes().iter().rev();
+    let newest_first = state.cluster.log_key_changes().iter().rev();
     let planned = newest_first.take_while(|change| change.is_planned);
     let formers = planned.filter_map(|change| VerifierKey::parse(&change.former).ok());
     let mut keys: Vec<_> = [current(state)?.key].into_iter().chain(formers).collect();
@@ -57,7 +57,7 @@ impl CheckpointSigner for NodeCheckpointSigner {
     fn sign_note<'a>(&'a self, checkpoint: &'a Checkpoint) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
             let (key, lines) = self.replica.read(|state| {
-                let changes = state.log_key_changes().iter();
+                let changes = state.cluster.log_key_changes().iter();
                 let covered = changes.filter(|change| change.index < checkpoint.size);
                 let lines = covered.map(|change| key_change::line(&change.signatures));
                 (key_at(state, checkpoint.size), lines.collect::<String>())

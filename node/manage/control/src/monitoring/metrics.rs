@@ -49,29 +49,29 @@ pub fn text(senders: &Senders, findings: &[Diagnosis]) -> String {
 }
 
 fn replicated_state(state: &State, now: Micros, scrape: &mut Scrape) {
-    let tools = state.servers().flat_map(|server| state.pins_of(server.id));
+    let tools = state.servers.iter().flat_map(|server| state.tools.pins_of(server.id));
     let held = tools.filter(|tool| state.is_quarantined(tool));
     scrape.count(&table::TOOLS_HELD, &[], held.count() as u64);
-    let calls = state.requests().map(|one| (one.status, one.until));
-    let all = calls.chain(state.change_requests().map(|one| (one.status, one.until)));
+    let calls = state.requests.iter().map(|one| (one.status, one.until));
+    let all = calls.chain(state.changes.iter().map(|one| (one.status, one.until)));
     let waiting = all.filter(|(status, until)| *status == ApprovalStatus::Waiting && now < *until);
     scrape.count(&table::APPROVALS_WAITING, &[], waiting.count() as u64);
     scrape.count(&table::MARKS, &[], state.count(tollbook_state::Bound::Marks) as u64);
-    scrape.count(&table::MARKS_OF_USER, &[], state.highest_mark_count() as u64);
-    scrape.time(&table::BREAK_GLASS, &[], state.last_break_glass().map(|it| it.time));
+    scrape.count(&table::MARKS_OF_USER, &[], state.marks.highest_count() as u64);
+    scrape.time(&table::BREAK_GLASS, &[], state.changes.last_break_glass().map(|it| it.time));
     for source in LockSource::ALL {
-        let locks = state.locks(now).filter(|lock| lock.terms.source == source);
+        let locks = state.locks.active(now).filter(|lock| lock.terms.source == source);
         scrape.count(&table::LOCKS, &[source.name()], locks.count() as u64);
     }
     let [grants, roles] = expiring_tokens(state, Micros(0), now);
     scrape.count(&table::TOKENS_EXPIRING, &["grant"], grants.len() as u64);
     scrape.count(&table::TOKENS_EXPIRING, &["role"], roles.len() as u64);
-    let ends = state.connectors().filter_map(|one| connection_expiry(state, &one.server));
+    let ends = state.connectors.iter().filter_map(|one| connection_expiry(state, &one.server));
     let near = ends.filter(|end| end.is_near(now)).count();
     scrape.count(&table::TOKENS_EXPIRING, &["oauth"], near as u64);
     scrape.count(&table::RECORDS, &[], state.head().map_or(0, Head::size));
-    scrape.time(&table::LOG_START, &[], state.genesis().map(|log| log.created));
-    scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds().count() as u64);
+    scrape.time(&table::LOG_START, &[], state.cluster.genesis().map(|log| log.created));
+    scrape.count(&table::LEGAL_HOLDS, &[], state.legal_holds.iter().count() as u64);
 }
 
 fn limits(audit_log: &AuditLog, scrape: &mut Scrape) {
@@ -171,7 +171,7 @@ fn files(audit_log: &AuditLog, scrape: &mut Scrape) {
 
 fn destinations(audit_log: &AuditLog, now: Micros, scrape: &mut Scrape) {
     let (size, all) = audit_log.cluster.read(|state| {
-        let all = state.destinations();
+        let all = state.destinations.iter();
         let all = all.map(|one| (one.name.clone(), one.settings.kind, one.position.next));
         (state.head().map_or(0, Head::size), Vec::from_iter(all))
     });

@@ -79,8 +79,9 @@ impl Senders {
 
     /// The replicated position.
     pub(super) fn position(&self, destination: &Destination) -> DeliveryPosition {
-        let stored =
-            |state: &tollbook_state::State| Some(state.destination(&destination.name)?.position);
+        let stored = |state: &tollbook_state::State| {
+            Some(state.destinations.get(&destination.name)?.position)
+        };
         self.audit_log.cluster.read(stored).unwrap_or(destination.position)
     }
 

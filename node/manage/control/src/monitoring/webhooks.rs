@@ -42,7 +42,7 @@ impl EventScan {
         let gateway = &senders.audit_log.gateway;
         let now = gateway.replica.now();
         let state = gateway.replica.copy();
-        let webhooks = state.destinations().filter(|one| one.settings.kind.is_webhook());
+        let webhooks = state.destinations.iter().filter(|one| one.settings.kind.is_webhook());
         let after = webhooks.map(|one| Micros(one.position.next)).fold(position, Ord::min);
         let events = NotifiableEvents::find(&state, after, now.max(state.now()), |request| {
             gateway.confirmation_link(&state, request)

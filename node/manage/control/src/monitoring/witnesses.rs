@@ -51,7 +51,7 @@ async fn cosign(senders: &Arc<Senders>, destination: &Destination) -> Result<u64
     }
     let cosigned = asked.map_err(|error| DeliveryError::new(with_causes(&error)))?;
     let cluster = &senders.audit_log.cluster;
-    let log_key = cluster.read(|state| state.log_key().unwrap_or_default().to_owned());
+    let log_key = cluster.read(|state| state.cluster.log_key().unwrap_or_default().to_owned());
     let key = destination.settings.key.as_deref().unwrap_or_default();
     let trust = Trust::parse(format!("log {log_key}\nwitness it {key}\nquorum it\n").as_bytes());
     let trust = trust.map_err(|error| DeliveryError::caused("the key cannot be used", &error))?;

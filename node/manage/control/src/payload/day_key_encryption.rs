@@ -40,7 +40,8 @@ pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
 /// this concurrently.
 pub async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateError> {
     let replica = vault.replica();
-    let next = |state: &State| Vec::from_iter(state.plain_day_keys().take(limits::DAY_KEYS_PUT));
+    let next =
+        |state: &State| Vec::from_iter(state.day_keys.iter_plain().take(limits::DAY_KEYS_PUT));
     while replica.read(State::version) >= SEALED_DAY_KEYS
         && let plain = replica.read(next)
         && !plain.is_empty()

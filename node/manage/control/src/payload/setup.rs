@@ -57,7 +57,7 @@ impl CaptureSetup {
     async fn wait_for_secret(&self) {
         let health = &self.gateway.health;
         let mut has_warned = false;
-        while self.gateway.replica.read(State::payload_generation).is_none() {
+        while self.gateway.replica.read(|state| state.credentials.payload_generation()).is_none() {
             if let Some(Err(error)) = health.stopping.run_until_cancelled(self.step()).await
                 && !std::mem::replace(&mut has_warned, true)
             {
@@ -91,7 +91,7 @@ impl CaptureSetup {
 
     /// The initial setting to commit; `None` if the cluster has one, or keeps the default.
     fn first_setting(&self, state: &State) -> Option<CaptureSetting> {
-        if state.has_capture_setting() {
+        if state.settings.has_capture_setting() {
             None
         } else if self.is_new {
             Some(CaptureSetting::new_cluster(state.version()))
@@ -113,7 +113,7 @@ fn for_replay(retention: Duration, version: u16) -> CaptureSetting {
 
 /// Whether this release created the cluster, and not from a backup.
 fn began_here(state: &State) -> bool {
-    let genesis = state.genesis();
+    let genesis = state.cluster.genesis();
     genesis
         .is_some_and(|genesis| genesis.software == version::software() && genesis.prior.is_none())
 }
@@ -121,7 +121,7 @@ fn began_here(state: &State) -> bool {
 /// Whether the cluster is neither upgraded nor restored. Also true if the first start was
 /// interrupted.
 fn is_new(state: &State) -> bool {
-    began_here(state) && (state.version() == 1 || state.servers().next().is_none())
+    began_here(state) && (state.version() == 1 || state.servers.iter().next().is_none())
 }
 
 #[cfg(test)]

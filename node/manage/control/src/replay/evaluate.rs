@@ -227,7 +227,8 @@ impl<'p> Replayer<'p> {
                 .collect()
         });
         for (name, digest) in others {
-            let text = || self.keys.replica.read(|state| Some(state.policy(&name)?.text.clone()));
+            let text =
+                || self.keys.replica.read(|state| Some(state.policies.get(&name)?.text.clone()));
             let load = || tollbook_policy::load(&text()?).ok().map(Rc::new);
             let policy = self.guardrails.entry(digest.0).or_insert_with(load).clone()?;
             match self.decide(&policy, call, tool, kept.map(str::to_owned)) {
@@ -382,7 +383,7 @@ impl<'p> Replayer<'p> {
         if !self.schemas.contains_key(hash) {
             let server = ServerId(uuid::Uuid::try_parse(server).unwrap_or_default().into_bytes());
             let text = self.keys.replica.read(|state| {
-                let mut accepted = state.accepted_of(state.tool(server, tool)?);
+                let mut accepted = state.tools.accepted_of(state.tools.get(server, tool)?);
                 accepted.find(|one| hex(&one.hash) == hash)?.text.clone()
             });
             let definition = text

@@ -19,14 +19,15 @@ pub struct ReplaySubject {
 
 impl ReplaySubject {
     pub fn of(state: &State, name: &str) -> Self {
-        let team = state.team_of_policy(name);
-        let own = state.servers().filter(|server| state.team_of_server(server.id) == team);
+        let team = state.teams.team_of_policy(name);
+        let own =
+            state.servers.iter().filter(|server| state.teams.team_of_server(server.id) == team);
         let ids = own.map(|server| Uuid::from_bytes(server.id.0).to_string());
         Self {
             name: name.to_owned(),
             team: team.map(str::to_owned),
-            team_namespace: state.namespace_of_policy(name).map(str::to_owned),
-            is_guardrail: state.is_guardrail(name),
+            team_namespace: state.teams.namespace_of_policy(name).map(str::to_owned),
+            is_guardrail: state.teams.is_guardrail(name),
             servers: team.map(|_| ids.collect()),
         }
     }

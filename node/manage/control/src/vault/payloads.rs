@@ -62,7 +62,7 @@ impl Vault {
         }
         let (row, credential) = self.replica.read(|state| {
             let credential = state.credential(None, &payload_secret(generation))?;
-            Some((state.vault()?.clone(), credential.clone()))
+            Some((state.credentials.vault()?.clone(), credential.clone()))
         })?;
         let place =
             SealContext { vault: row.id, credential: credential.id, version: credential.version };
@@ -76,7 +76,8 @@ impl Vault {
     /// generation.
     pub async fn begin_payloads(&self, members: &Members, actor: &str) -> Result<u32, RotateError> {
         let _alone = self.payload_secrets.creating.lock().await;
-        if let Some(generation) = self.replica.read(State::payload_generation) {
+        if let Some(generation) = self.replica.read(|state| state.credentials.payload_generation())
+        {
             return Ok(generation);
         }
         self.begin_data_key(members, actor).await?;
@@ -89,7 +90,7 @@ impl Vault {
         members: &Members,
         actor: &str,
     ) -> Result<(), RotateError> {
-        let is_missing = || self.replica.read(|state| state.vault().is_none());
+        let is_missing = || self.replica.read(|state| state.credentials.vault().is_none());
         if is_missing()
             && let Err(error) = rotate(self, members, actor.to_owned(), false).await
             && is_missing()
@@ -101,7 +102,8 @@ impl Vault {
 
     /// Starts a new generation, if there is one, so that leaked keys decrypt no later payload.
     pub async fn renew_payload_secret(&self, actor: &str) -> Result<(), RotateError> {
-        if let Some(generation) = self.replica.read(State::payload_generation) {
+        if let Some(generation) = self.replica.read(|state| state.credentials.payload_generation())
+        {
             self.put_payload_secret(generation.saturating_add(1), actor).await?;
         }
         Ok(())
@@ -115,7 +117,7 @@ impl Vault {
             let put = self.seal(actor, &payload_secret(generation), None, &*key, None)?;
             let put = Command::Vault(VaultCommand::CredentialPut(put));
             let result = self.replica.commit(&put).await?;
-            let newest = self.replica.read(State::payload_generation);
+            let newest = self.replica.read(|state| state.credentials.payload_generation());
             if let Some(newest) = newest.filter(|newest| *newest >= generation) {
                 return Ok(newest);
             }

@@ -69,7 +69,7 @@ pub async fn rotate(
     actor: String,
     leaked: bool,
 ) -> Result<u32, RotateError> {
-    let row = vault.replica.read(|state| state.vault().cloned());
+    let row = vault.replica.read(|state| state.credentials.vault().cloned());
     if row.as_ref().is_some_and(|row| row.keys.len() > 1) {
         return Err(RotateError::Busy);
     }
@@ -130,7 +130,7 @@ pub fn key_put(
 impl Vault {
     /// The recovery key, which unwraps the data key without a key-encryption key.
     pub fn recovery_key(&self) -> Result<String, VaultError> {
-        let row = self.replica.read(|state| state.vault().cloned());
+        let row = self.replica.read(|state| state.credentials.vault().cloned());
         let (_, recovery) = self.former(&row.ok_or(VaultError::Closed)?)?;
         Ok(recovery.expose().to_owned())
     }
@@ -171,7 +171,7 @@ impl Vault {
             let place = SealContext { vault: row.id, credential, version };
             let key = self.unwrapped(&row, sealed_by(&sealed).unwrap_or_default());
             let Ok(value) = key.and_then(|key| key.open(&place, &sealed)) else {
-                let one = self.replica.read(|state| state.credential_by_id(&credential).cloned());
+                let one = self.replica.read(|state| state.credentials.get(&credential).cloned());
                 let (name, owner) = one.map(|one| (one.name, one.owner)).unzip();
                 tracing::warn!(
                     credential = name,
@@ -201,7 +201,7 @@ impl Vault {
             return Ok(Some(VaultCommand::Reseal { values }));
         }
         let is_done = self.replica.read_copy(|state| {
-            let newest = state.vault().and_then(VaultRow::newest);
+            let newest = state.credentials.vault().and_then(VaultRow::newest);
             state.sealed_values().all(|(.., sealed)| sealed_by(sealed) == newest)
         });
         Ok(is_done.then_some(VaultCommand::Forget))
@@ -216,8 +216,9 @@ type UndecryptableValues = HashSet<(CredentialId, u64)>;
 pub async fn reencrypt_after_rotation(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let mut damaged = UndecryptableValues::new();
     loop {
-        let is_changing =
-            gateway.replica.read(|state| state.vault().is_some_and(|row| row.keys.len() > 1));
+        let is_changing = gateway
+            .replica
+            .read(|state| state.credentials.vault().is_some_and(|row| row.keys.len() > 1));
         if is_changing && gateway.members.status().leads {
             match vault.next_step(&mut damaged) {
                 Ok(Some(step)) => match gateway.replica.commit(&Command::Vault(step)).await {

@@ -50,7 +50,7 @@ impl SigningKeyStore for VaultSigningKeys {
     fn create_first(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             let _alone = self.creating.lock().await;
-            if self.vault.replica.read(|state| state.signing_keys().next().is_some()) {
+            if self.vault.replica.read(|state| state.credentials.signing_keys().next().is_some()) {
                 return;
             }
             // All nodes give the first key the same name, so only one of them stores it.

@@ -35,7 +35,7 @@ impl StartupSequence<'_> {
             self.await_log().await?;
         }
         let (known, now) = self.cluster.read(|state| {
-            let origin = state.genesis().map(|genesis| genesis.origin.clone());
+            let origin = state.cluster.genesis().map(|genesis| genesis.origin.clone());
             (origin, state.now())
         });
         let configured = self.identity.config.cluster.origin.clone();
@@ -77,8 +77,8 @@ impl StartupSequence<'_> {
     /// the node replaces it.
     fn check_log_key(&self) -> Result<(), NodeError> {
         let first = self.cluster.read(|state| {
-            let key = state.log_key().map(str::to_owned);
-            if state.log_key_changes().is_empty() { key } else { None }
+            let key = state.cluster.log_key().map(str::to_owned);
+            if state.cluster.log_key_changes().is_empty() { key } else { None }
         });
         let ours = self.identity.log_keys.in_file().map(|key| key.to_string());
         match first.zip(ours) {
@@ -90,7 +90,7 @@ impl StartupSequence<'_> {
     /// Waits until the audit log's first entry has arrived from the other members.
     async fn await_log(&self) -> Result<(), NodeError> {
         let mut applied = self.cluster.applied();
-        while self.cluster.read(|state| state.genesis().is_none()) {
+        while self.cluster.read(|state| state.cluster.genesis().is_none()) {
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() {
                     return Err(NodeError::Begin {

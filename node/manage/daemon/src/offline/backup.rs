@@ -198,7 +198,7 @@ pub fn open_backup(root: &Path, trust: Option<PathBuf>) -> Result<Backup, Backup
 pub fn read_state(root: &Path) -> Result<StateFile, BackupError> {
     let mut file = StateFile::open(&root.join(STATE))?;
     let keys = file.source.day_keys()?.collect::<Result<_, _>>()?;
-    file.state.hold_day_keys(keys);
+    file.state.day_keys.hold_backed_up(keys);
     Ok(file)
 }
 

@@ -99,7 +99,7 @@ impl OfflineCluster {
     /// Locks all calls until an administrator removes the lock.
     pub async fn lock_all(&self, actor: &str, reason: &str) -> Result<(), NodeError> {
         let free_id =
-            |state: &State| (0..=u32::MAX).map(LockId).find(|id| state.lock(*id).is_none());
+            |state: &State| (0..=u32::MAX).map(LockId).find(|id| state.locks.get(*id).is_none());
         let terms = LockTerms {
             id: self.cluster.read(free_id).unwrap_or(LockId(0)),
             target: LockTarget::default(),

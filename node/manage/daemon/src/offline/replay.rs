@@ -184,7 +184,7 @@ impl<'a> StateReplay<'a> {
     fn new(state: &'a mut State) -> Self {
         Self {
             t: state.now(),
-            two_person: state.two_person(),
+            two_person: state.changes.two_person_mode(),
             state,
             is_legacy: false,
             legacy: LegacyReplay::default(),
@@ -241,7 +241,7 @@ impl<'a> StateReplay<'a> {
         };
         let mut repeat = listing::repeating_command(&change);
         // The records of tools name their server only by its ID.
-        if let Some(server) = server_id(&change.target).and_then(|id| self.state.server(&id)) {
+        if let Some(server) = server_id(&change.target).and_then(|id| self.state.servers.get(&id)) {
             repeat = format!("{repeat} {}", server.name);
         }
         self.missing.push((MissingChange { change, disabled, repeat }, lock));
@@ -297,10 +297,10 @@ impl<'a> StateReplay<'a> {
     fn set_two_person(&mut self, setting: TwoPersonMode) -> Result<(), ReplayError> {
         let actor = ACTOR.to_owned();
         let reason = Some(ACTOR.to_owned());
-        if self.state.two_person() != setting {
+        if self.state.changes.two_person_mode() != setting {
             self.run(ConsoleCommand::Force { actor, setting, reason });
         }
-        let is_set = self.state.two_person() == setting;
+        let is_set = self.state.changes.two_person_mode() == setting;
         if is_set { Ok(()) } else { Err(ReplayError::Refused("the two-person setting")) }
     }
 

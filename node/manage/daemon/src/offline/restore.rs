@@ -141,7 +141,8 @@ pub async fn restore(
     let prior = prior.ok_or(RestoreError::NoCheckpoint)?;
     let now = Clock::default().wall();
     // An archive may have lost the data keys, and the key then opens nothing.
-    let choices = RestoreChoices { key: backup.state.vault().and(choices.key), ..choices };
+    let choices =
+        RestoreChoices { key: backup.state.credentials.vault().and(choices.key), ..choices };
     let open = choices.key.map(|opens| credentials::open(&backup.state, opens));
     let open = open.transpose()?;
     let is_restored = |one: &Credential| open.is_some() && one.has_value();
@@ -166,7 +167,7 @@ pub async fn restore(
     let keys = ClusterKeys::for_first_node(config)?;
     // Create a data key even without credentials, because users who sign in bring tokens to
     // encrypt.
-    let sealed = match (backup.state.vault(), &keys.seal) {
+    let sealed = match (backup.state.credentials.vault(), &keys.seal) {
         (Some(_), Some(seal)) => credentials::seal(open.as_deref().unwrap_or_default(), seal)?,
         _ => Vec::new(),
     };
@@ -216,7 +217,7 @@ async fn take_over(
         Command::Version { version: MAX_CLUSTER_VERSION },
     ];
     put(alone, "the initial records", &begin).await?;
-    let live = state.grants().filter(|grant| {
+    let live = state.grants.iter().filter(|grant| {
         grants == Grants::Keep
             && grant.revoked_at.is_none()
             && grant.expires.is_none_or(|expires| now < expires)
@@ -251,8 +252,8 @@ async fn take_over(
     put(alone, "the final records", &[stop]).await?;
     let values = source.count_known_values();
     Ok(Restored {
-        servers: state.servers().count(),
-        policies: state.policies().count(),
+        servers: state.servers.iter().count(),
+        policies: state.policies.iter().count(),
         grants: source.live.len(),
         counters: source.counters().len(),
         lost_day_keys: source.lost_day_keys(),
@@ -283,7 +284,9 @@ impl RestoreSource<'_> {
             SetHolder::Shared | SetHolder::Marks => true,
             SetHolder::Grant(id) => self.live.contains(&id),
             // An archive's known values can be newer than its users.
-            SetHolder::User(id) => self.state.user(&id).is_some_and(|it| !it.names.is_empty()),
+            SetHolder::User(id) => {
+                self.state.directory.get(&id).is_some_and(|it| !it.names.is_empty())
+            }
         }
     }
 
@@ -292,11 +295,11 @@ impl RestoreSource<'_> {
         if !self.has_key {
             return Vec::new();
         }
-        self.state.set_commands(ACTOR, |it| self.keeps_sets_of(it))
+        self.state.known.restore_commands(ACTOR, |it| self.keeps_sets_of(it))
     }
 
     fn team_objects(&self) -> Vec<Command> {
-        self.state.team_object_commands(ACTOR, |object| match object {
+        self.state.teams.restore_object_commands(ACTOR, |object| match object {
             TeamObject::Server(_) | TeamObject::Policy(_) => true,
             TeamObject::Credential(name) => self.credentials.iter().any(|command| {
                 let change = StateChange::of(command);
@@ -306,15 +309,15 @@ impl RestoreSource<'_> {
             // A lock may expire during the restore, and then could not be moved.
             TeamObject::Lock(id) => {
                 let soon = Micros(self.now.0.saturating_add(LOCK_MARGIN_US));
-                self.state.lock(*id).is_some_and(|lock| lock.is_active(soon))
+                self.state.locks.get(*id).is_some_and(|lock| lock.is_active(soon))
             }
         })
     }
 
     fn count_known_values(&self) -> usize {
-        let holders = self.state.holder_keys().map(|(holder, _)| holder);
+        let holders = self.state.known.holder_keys().map(|(holder, _)| holder);
         let kept = holders.filter(|holder| self.keeps_sets_of(*holder));
-        let sets = kept.flat_map(|holder| self.state.sets_of(holder));
+        let sets = kept.flat_map(|holder| self.state.known.sets_of(holder));
         let values = sets.flat_map(|(_, set)| set.values());
         values.filter(|value| value.is_active(self.now)).count()
     }
@@ -324,16 +327,16 @@ impl RestoreSource<'_> {
     fn commands(&self, kind: RowKind) -> (&'static str, Vec<Command>) {
         let state = self.state;
         match kind {
-            RowKind::Server => ("a server", state.servers().map(server).collect()),
+            RowKind::Server => ("a server", state.servers.iter().map(server).collect()),
             RowKind::Inventory => ("a server's tools", inventories(state)),
             RowKind::Software => ("a server's versions", software(state)),
-            RowKind::Policy => ("a policy", state.policies().map(policy).collect()),
-            RowKind::Shadow => ("a shadow policy", state.shadows().map(shadow).collect()),
-            RowKind::Team => ("a team", state.team_commands(ACTOR)),
+            RowKind::Policy => ("a policy", state.policies.iter().map(policy).collect()),
+            RowKind::Shadow => ("a shadow policy", state.shadows.iter().map(shadow).collect()),
+            RowKind::Team => ("a team", state.teams.restore_commands(ACTOR)),
             RowKind::TeamObject => ("a guardrail or a team's object", self.team_objects()),
             RowKind::User => ("a user's ID", users(state)),
             RowKind::Grant => ("a grant", self.live_grants()),
-            RowKind::Issuer => ("a trusted issuer", state.issuer_commands(ACTOR)),
+            RowKind::Issuer => ("a trusted issuer", state.issuers.restore_commands(ACTOR)),
             RowKind::DayKey => ("a day key", self.plain_day_keys()),
             RowKind::Counter => ("a quota", quotas(&self.counters())),
             RowKind::Connector => ("a server's OAuth settings", connectors(state)),
@@ -342,17 +345,17 @@ impl RestoreSource<'_> {
             RowKind::Sums => ("a label's counter", sums(state)),
             RowKind::Role if self.grants == Grants::Keep => ("a role", roles(state)),
             RowKind::ChangeControl => ("the two-person setting", vec![two_person(state)]),
-            RowKind::Setting => ("a setting", state.setting_commands(ACTOR)),
+            RowKind::Setting => ("a setting", state.settings.restore_commands(ACTOR)),
             RowKind::Destination => ("a destination", destinations(state)),
             RowKind::LegalHold => ("a legal hold", legal_holds(state)),
-            RowKind::Scim => ("a SCIM user", state.scim_commands(self.grants == Grants::Keep)),
-            RowKind::Access => ("a removal of access, or a team's reach", state.access_commands()),
+            RowKind::Scim => ("a SCIM user", state.scim.restore_commands(self.grants == Grants::Keep)),
+            RowKind::Access => ("a removal of access, or a team's reach", state.access.restore_commands()),
             RowKind::Lock => ("a lock", locks(state, self.now)),
             RowKind::KnownValue => ("a known value", self.known_values()),
             RowKind::Mark if keeps_marks(state, self.has_key) => {
-                ("a mark", state.mark_commands(ACTOR, self.now))
+                ("a mark", state.marks.restore_commands(ACTOR, self.now))
             }
-            RowKind::Check => ("an external check", state.check_commands(ACTOR)),
+            RowKind::Check => ("an external check", state.checks.restore_commands(ACTOR)),
             RowKind::Credential => ("a credential", self.credentials.to_vec()),
             // With `--grants drop` no token of the lost cluster works.
             RowKind::Role
@@ -374,16 +377,17 @@ impl RestoreSource<'_> {
     }
 
     fn live_grants(&self) -> Vec<Command> {
-        let all = || self.live.iter().filter_map(|id| self.state.grant(id));
+        let all = || self.live.iter().filter_map(|id| self.state.grants.get(id));
         let live = || all().filter(|held| !held.is_part());
         // The servers of an SSO grant are set again at its next sign-in.
-        let several = live().filter(|held| held.has_token() && self.state.has_parts(&held.id));
+        let several =
+            live().filter(|held| held.has_token() && self.state.parts.has_parts(&held.id));
         let puts = live().map(|held| grant(held, self.now));
         let bindings = live().filter_map(|held| {
             Some(Command::from(SenderCommand::Bind {
                 actor: ACTOR.to_owned(),
                 grant: held.id,
-                binding: self.state.binding(&held.id)?.clone(),
+                binding: self.state.senders.binding(&held.id)?.clone(),
             }))
         });
         puts.chain(live().filter_map(|held| turn(held, self.now)))
@@ -394,7 +398,7 @@ impl RestoreSource<'_> {
 
     /// The restored node encrypts the plaintext keys of an older backup when it starts.
     fn plain_day_keys(&self) -> Vec<Command> {
-        let plain = self.state.plain_day_keys();
+        let plain = self.state.day_keys.iter_plain();
         let plain = plain.filter(|(grant, ..)| self.live.contains(grant));
         plain
             .filter_map(|(grant, day, key)| key.map(|key| Command::DayKeyPut { grant, day, key }))
@@ -405,14 +409,14 @@ impl RestoreSource<'_> {
         if self.has_key {
             return 0;
         }
-        self.state.sealed_days().filter(|(grant, _)| self.live.contains(grant)).count()
+        self.state.day_keys.sealed_days().filter(|(grant, _)| self.live.contains(grant)).count()
     }
 
     /// The counters whose window has not ended. An earlier release counted each spelling of a
     /// user's name separately, so those are merged.
     fn counters(&self) -> Vec<Counter> {
         let mut totals = BTreeMap::<_, u64>::new();
-        for (key, used) in self.state.counters().filter(|(key, _)| self.now < key.end) {
+        for (key, used) in self.state.counters.iter().filter(|(key, _)| self.now < key.end) {
             let mut key = key.clone();
             if let Account::Owner(name) = &mut key.account {
                 *name = UserKey::of(name).into();
@@ -444,7 +448,7 @@ async fn put_sealed_keys(
         keys.sort_unstable_by_key(|key| (key.grant, key.day));
         // The file still has the keys that the replay of an archive's records has erased.
         keys.retain(|key| {
-            live.contains(&key.grant) && backup.state.day_key(&key.grant, key.day).is_some()
+            live.contains(&key.grant) && backup.state.day_keys.get(&key.grant, key.day).is_some()
         });
         let puts: Vec<_> = keys
             .chunk_by(|one, next| one.grant == next.grant)

@@ -33,7 +33,7 @@ impl TokenBroker {
         let given = &provider.rules.provider;
         let claims = UserClaims(vec![claims.clone()]);
         let subject = Subject { issuer: given.issuer.clone(), id: id.to_owned() };
-        let name_of = |state: &State| state.user_of_account(&subject)?.names.last().cloned();
+        let name_of = |state: &State| state.directory.of_account(&subject)?.names.last().cloned();
         let known_name = self.store.replica.read(name_of);
         let is_trusted =
             given.trust_email == Some(true) || !claims.is_unverified_email(&given.owner);

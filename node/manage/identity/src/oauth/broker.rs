@@ -99,7 +99,7 @@ impl TokenBroker {
         let mut known = self.provider.lock();
         let revision = known.as_ref().map(|known| known.revision);
         let newer = self.store.replica.read(|state| {
-            state.sign_in_rules().filter(|rules| Some(rules.revision) != revision).cloned()
+            state.sso_rules.get().filter(|rules| Some(rules.revision) != revision).cloned()
         });
         if let Some(row) = newer {
             let rules = Rules::parse(&row.text)
@@ -129,7 +129,7 @@ impl TokenBroker {
         &self,
         server: &ServerId,
     ) -> Result<(IssuerClient, Connector), OAuthError> {
-        let read = || self.store.replica.read(|state| state.connector(server).cloned());
+        let read = || self.store.replica.read(|state| state.connectors.get(server).cloned());
         let connector = read().ok_or(OAuthError::Changed)?;
         let secret = self.store.secret(&Reference::Stored(client_secret(server)))?;
         // If the connector was replaced meanwhile, the new secret must not be sent to the old
@@ -137,7 +137,7 @@ impl TokenBroker {
         if read().as_ref() != Some(&connector) {
             return Err(OAuthError::Changed);
         }
-        let upstream = |state: &State| Some(state.server(server)?.upstream.clone());
+        let upstream = |state: &State| Some(state.servers.get(server)?.upstream.clone());
         let route = self.store.replica.read(upstream).and_then(|of| Route::new(&of).ok());
         let fetcher = self.fetcher.for_server(route.and_then(|route| route.target().cloned()));
         Ok((IssuerClient::new(&fetcher, settings(&connector)?, secret), connector))
@@ -149,7 +149,7 @@ impl TokenBroker {
         }
         self.store
             .replica
-            .read(|state| Some(state.server(server)?.name.clone()))
+            .read(|state| Some(state.servers.get(server)?.name.clone()))
             .unwrap_or_default()
     }
 }

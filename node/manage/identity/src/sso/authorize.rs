@@ -172,7 +172,7 @@ impl AuthorizationServer {
 
     pub(super) fn hooks_server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| {
-            let server = state.server_by_name(name)?;
+            let server = state.servers.by_name(name)?;
             if state.version() < RELEASE_1_1 {
                 return None;
             }
@@ -231,7 +231,7 @@ impl AuthorizationServer {
     pub(super) fn server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| match name {
             EVERY_SERVER => (state.version() >= GRANT_PARTS).then_some(ServerId::ALL),
-            _ => Some(state.server_by_name(name).filter(|it| !it.upstream.is_hooks())?.id),
+            _ => Some(state.servers.by_name(name).filter(|it| !it.upstream.is_hooks())?.id),
         })
     }
 

@@ -94,7 +94,7 @@ impl AuthorizationServer {
     pub(super) fn check_name(&self, name: &str, subject: &Subject) -> Result<(), Rejected> {
         let is_allowed = self.broker.store.replica.read(|state| {
             // A known account is renamed, and takes its role along.
-            let known = state.user_of_account(subject);
+            let known = state.directory.of_account(subject);
             let has_role =
                 known.is_some_and(|user| state.role_assignment_of(user.name()).is_some());
             is_user_name(state, name) && !(has_role && is_reserved_actor(name))
@@ -114,7 +114,7 @@ impl AuthorizationServer {
         let name = self.broker.server_name(&flow.server);
         let owner = &sso_user.owner;
         let replica = &self.broker.store.replica;
-        if replica.read(|state| state.is_suspended(owner)) {
+        if replica.read(|state| state.scim.is_suspended(owner)) {
             return Err(OAuthError::Suspended.into());
         }
         let has_grant = || {
@@ -173,7 +173,7 @@ impl AuthorizationServer {
         let owner = sso_user.owner.clone();
         let each_owner = store
             .replica
-            .read(|state| state.connector(&flow.server).is_some_and(|one| one.each_owner));
+            .read(|state| state.connectors.get(&flow.server).is_some_and(|one| one.each_owner));
         let slot = TokenSlot::Server(flow.server, Some(owner.clone()));
         if !each_owner || (flow.client.is_some() && store.tokens(&slot)?.is_some()) {
             return Ok(None);
@@ -209,7 +209,7 @@ impl AuthorizationServer {
         let tokens = client.redeem(&flow.attempt, answer).await?;
         self.catch_up().await?;
         // The ticket is gone if the user was removed while the browser was at the issuer.
-        let ticket = store.replica.read(|state| state.code(ticket).cloned());
+        let ticket = store.replica.read(|state| state.sign_ins.code(ticket).cloned());
         let ticket = ticket.filter(|one| {
             one.proof == flow.proof() && one.server == server && store.now() < one.until
         });

@@ -108,7 +108,7 @@ impl AuthorizationServer {
     /// Whether an administrator has registered this client ID as a trusted issuer.
     pub(super) fn is_trusted_client(&self, id: &str) -> bool {
         self.broker.store.replica.read(|state| {
-            let mut all = state.issuers().map(|issuer| &issuer.settings);
+            let mut all = state.issuers.iter().map(|issuer| &issuer.settings);
             all.any(|it| it.usage == IssuerUse::Client && it.issuer == id)
         })
     }

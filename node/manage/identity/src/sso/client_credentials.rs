@@ -34,7 +34,7 @@ fn check_grant(
     server: ServerId,
     now: Micros,
 ) -> Result<Option<Micros>, Rejected> {
-    let grant = state.grant(&id).filter(|grant| {
+    let grant = state.grants.get(&id).filter(|grant| {
         grant.not_before.is_none_or(|from| from <= now)
             && grant.expires.is_none_or(|expires| now < expires)
     });

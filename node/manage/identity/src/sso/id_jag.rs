@@ -68,7 +68,7 @@ fn about_user(error: OAuthError) -> Rejected {
 fn is_locked(state: &State, owner: &str, server: ServerId, now: Micros) -> bool {
     let user = state.user_named(owner).map(|user| user.id);
     let grant = state.sso_user(owner).and_then(|it| it.grants.get(&server));
-    state.locks(now).map(|lock| &lock.terms.target).any(|it| {
+    state.locks.active(now).map(|lock| &lock.terms.target).any(|it| {
         (it.user.is_some() || it.grant.is_some())
             && it.tool.is_none()
             && it.user.is_none_or(|locked| Some(locked) == user)
@@ -224,7 +224,7 @@ impl AuthorizationServer {
         self.check_name(&owner, &account.subject).map_err(|error| rejected(&error.why))?;
         let replica = &broker.store.replica;
         let now = broker.store.now();
-        if replica.read(|state| state.is_suspended(&owner)) {
+        if replica.read(|state| state.scim.is_suspended(&owner)) {
             return Err(rejected(&OAuthError::Suspended.to_string()));
         }
         if replica.read(|state| is_locked(state, &owner, server, now)) {

@@ -34,7 +34,7 @@ impl AuthorizationServer {
         let bound = match sign_in {
             Some(id) => {
                 self.catch_up().await?;
-                replica.read(|state| state.sign_in_key(&id).map(str::to_owned))
+                replica.read(|state| state.senders.sign_in_key(&id).map(str::to_owned))
             }
             None => None,
         };

@@ -147,9 +147,9 @@ impl AuthorizationServer {
         let is_proven = |stored| stored == proof(client, &challenge, text) || Some(stored) == bound;
         self.catch_up().await?;
         let store = &self.broker.store;
-        let (code, used) = store
-            .replica
-            .read(|state| (state.code(&id).cloned(), state.sign_in(&id).map(|begun| begun.proof)));
+        let (code, used) = store.replica.read(|state| {
+            (state.sign_ins.code(&id).cloned(), state.sign_ins.get(&id).map(|begun| begun.proof))
+        });
         if used.is_some_and(is_proven) {
             self.broker.end(id, SignInEnd::Reused).await?;
             return Err(invalid("the code was used before, so its sign-in has ended"));
@@ -170,7 +170,7 @@ impl AuthorizationServer {
         let sign_in = self.sign_in_of(token, client).await?;
         let sign_in = sign_in
             .ok_or_else(|| invalid("this sign-in has ended or belongs to another client"))?;
-        let server = store.replica.read(|state| Some(state.grant(&sign_in.grant)?.server));
+        let server = store.replica.read(|state| Some(state.grants.get(&sign_in.grant)?.server));
         let server = server.ok_or_else(unadmitted)?;
         self.check_resource(form, server)?;
         let mut tokens = self.keys.next(id, token.expose());
@@ -206,7 +206,7 @@ impl AuthorizationServer {
     ) -> Result<Option<SignIn>, OAuthError> {
         self.catch_up().await?;
         let store = &self.broker.store;
-        let found = store.replica.read(|state| state.sign_in(&SignInId(token.id())).cloned());
+        let found = store.replica.read(|state| state.sign_ins.get(&SignInId(token.id())).cloned());
         Ok(found.filter(|sign_in| {
             is_same_client(client, &sign_in.client) && store.now() < sign_in.ends
         }))
@@ -278,7 +278,8 @@ impl AuthorizationServer {
 
     fn issued(&self, tokens: &NextTokens, server: ServerId, until: Micros) -> Response<Bytes> {
         let id = SignInId(tokens.access.id());
-        let is_bound = self.broker.store.replica.read(|state| state.sign_in_key(&id).is_some());
+        let is_bound =
+            self.broker.store.replica.read(|state| state.senders.sign_in_key(&id).is_some());
         let answer = json!({
             "access_token": tokens.access.expose(),
             "token_type": if is_bound { "DPoP" } else { "Bearer" },

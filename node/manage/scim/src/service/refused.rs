@@ -77,7 +77,7 @@ impl ScimService {
             }
             return Ok(());
         }
-        let is_member = |user| self.reader.replica.read(|state| state.is_scim_member(id, user));
+        let is_member = |user| self.reader.replica.read(|state| state.scim.is_member(id, user));
         match removals::of_members(method, body, is_member) {
             Some(change) => self.put_group(id, false, change).await,
             None => Ok(()),
@@ -88,19 +88,19 @@ impl ScimService {
 /// The stored name of the resource, or else the one in the request.
 fn name_of(state: &State, endpoint: &str, id: Option<ScimId>, body: &ScimObject) -> String {
     let (stored, attribute) = if endpoint == "Users" {
-        (id.and_then(|id| state.scim_user(id)).map(|user| &*user.profile.user_name), "userName")
+        (id.and_then(|id| state.scim.user(id)).map(|user| &*user.profile.user_name), "userName")
     } else {
-        (id.and_then(|id| state.scim_group(id)).map(|group| &*group.display_name), "displayName")
+        (id.and_then(|id| state.scim.group(id)).map(|group| &*group.display_name), "displayName")
     };
     stored.or_else(|| field(body, attribute).ok()?.as_str()).unwrap_or_default().to_owned()
 }
 
 fn is_provisioned(state: &State, endpoint: &str, name: &str) -> bool {
     if endpoint == "Users" {
-        let user = state.scim_user_for(name).filter(|user| !user.is_deleted);
+        let user = state.scim.user_for(name).filter(|user| !user.is_deleted);
         user.is_some_and(|user| user.profile.user_name.eq_ignore_ascii_case(name))
     } else {
-        state.scim_group_named(name).is_some()
+        state.scim.group_named(name).is_some()
     }
 }
 

@@ -269,13 +269,13 @@ fn show(
 ) -> Result<Exit, Failure> {
     let state = &backup.state;
     let taken = state.now();
-    if state.plain_day_keys().any(|(.., key)| key.is_some()) {
+    if state.day_keys.iter_plain().any(|(.., key)| key.is_some()) {
         warn(
             "this backup has day keys that are not encrypted, so its reader can test guesses at \
              argument values; replace it once all nodes are upgraded and none is sealed",
         );
     }
-    let live = state.grants().filter(|grant| {
+    let live = state.grants.iter().filter(|grant| {
         grant.revoked_at.is_none() && grant.expires.is_none_or(|expires| taken < expires)
     });
     let payloads = backup.report.payloads.as_ref();
@@ -287,8 +287,8 @@ fn show(
         records: state.head().map_or(0, Head::size),
         unsealed: backup.report.unsealed(),
         verified_from: backup.is_update().then_some(backup.report.first_record),
-        servers: state.servers().count(),
-        policies: state.policies().count(),
+        servers: state.servers.iter().count(),
+        policies: state.policies.iter().count(),
         grants: live.count(),
         state_signed: backup.is_state_signed,
         payloads: payloads.and_then(|report| serde_json::from_str(&report.to_json()).ok()),
@@ -404,7 +404,7 @@ pub(super) fn create_cluster(
         next_steps,
     };
     out::object(output, &made, &restored_rows(&made))?;
-    let undefined = Vec::from_iter(backup.state.servers_without_definition().map(|it| &*it.name));
+    let undefined = Vec::from_iter(backup.state.servers.without_definition().map(|it| &*it.name));
     if !undefined.is_empty() {
         warn(&format!(
             "the archive lacks private rows, so destinations, issuers, checks and OAuth \

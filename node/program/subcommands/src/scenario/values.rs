@@ -17,25 +17,26 @@ impl ScenarioGateway {
     pub(super) fn key(&mut self, holder: SetHolder) -> ValueKey {
         let secret = PayloadSecret { generation: 1, key: [0; 32].into() };
         let key = ValueKey::new(holder, secret, [0; 32]);
-        if self.state.holder_key(holder).is_none() {
+        if self.state.known.holder_key(holder).is_none() {
             self.change(KnownCommand::KeyPut(holder, key.stored));
         }
         key
     }
 
     pub(super) fn key_of(&mut self, grant: &GrantId) -> Option<ValueKey> {
-        self.state.holder_of(grant).map(|holder| self.key(holder))
+        self.state.directory.holder_of(grant).map(|holder| self.key(holder))
     }
 
     /// An administrator adds a value to a set of a grant's policy. The error says what is wrong.
     pub fn add_value(&mut self, grant: &str, set: &str, value: &str) -> Result<Effect, String> {
         let grant = GrantId(id_of(grant));
-        let policy = self.state.grant(&grant).and_then(|it| self.policies.get(it.policy.as_ref()?));
+        let policy =
+            self.state.grants.get(&grant).and_then(|it| self.policies.get(it.policy.as_ref()?));
         let set = policy.and_then(|policy| policy.sets().iter().find(|it| it.name == set));
         let set = set.ok_or("the grant's policy has no set with this name")?.clone();
         let value =
             set.kind.normalize(value).ok_or_else(|| format!("expected {}", set.kind.expected()))?;
-        let own = if set.is_shared { None } else { self.state.holder_of(&grant) };
+        let own = if set.is_shared { None } else { self.state.directory.holder_of(&grant) };
         let values = self.key(own.unwrap_or(SetHolder::Shared)).seal(
             &set.name,
             set.kind,
@@ -81,7 +82,7 @@ impl ScenarioGateway {
     ) -> Option<()> {
         let response = TrustedResponse::of(policy, tool, &response.into(), delivery)?;
         let key = self.key_of(&grant)?;
-        for field in response.fields(&key, self.state.grant(&grant)?.owner.as_deref()) {
+        for field in response.fields(&key, self.state.grants.get(&grant)?.owner.as_deref()) {
             if let Some(command) = field.command(&self.state, &key, grant, call) {
                 self.commit(command);
             }

@@ -69,7 +69,7 @@ pub(crate) fn url(url: &str) -> String {
 /// The issuer, client and permissions in an OAuth client's settings. The extra parameters of the
 /// authorization request are an administrator's free text, and the issuer's metadata is longer than
 /// a field can be, so both are left out.
-pub(super) fn oauth_settings(json: &str) -> String {
+pub(crate) fn oauth_settings(json: &str) -> String {
     // A parameter can have any name, also that of a setting.
     let parameters = json_field(json, "parameters").unwrap_or("{}");
     let json = &json.replacen(&format!("\"parameters\":{parameters}"), "", 1);

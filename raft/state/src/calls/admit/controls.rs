@@ -82,7 +82,7 @@ impl State {
         open: &'r [DeferredRule],
         earlier: &[AdmissionControls],
     ) -> Vec<&'r DeferredRule> {
-        let Some(grant) = self.grant(grant) else {
+        let Some(grant) = self.grants.get(grant) else {
             return Vec::new();
         };
         if open.is_empty() {
@@ -113,14 +113,14 @@ impl State {
         let mut all = Vec::with_capacity(elements.len());
         for (at, element) in elements.iter().enumerate() {
             let grant = parties.grant;
-            let tool = self.locked_tool(parts, element);
+            let tool = self.tasks.locked_tool(parts, element);
             if let Some(lock) = self.lock_on(grant.server, Some(&grant.id), tool, tally.t)
                 && !planted::is(Bug::IgnoreLocks)
             {
                 all.push(EvaluatedElement::Deny(DenialDetails::locked(lock.terms.id)));
                 continue;
             }
-            if !self.is_pinned_so(parties.grant.server, &parties.grant.id, element) {
+            if !self.is_pin_unchanged(parties.grant.server, &parties.grant.id, element) {
                 return Err(CommandResult::Stale);
             }
             let mut denials = parts.stack.iter().flat_map(|stack| &stack.denials);
@@ -150,7 +150,7 @@ impl State {
                 Some(request) if asking.are_covered_by(request) => {
                     Clearance::Cleared(Some(request.id.clone()))
                 }
-                Some(_) | None => self.clear(parties, element, &asking, exact)?,
+                Some(_) | None => self.evaluate_deferred_rules(parties, element, &asking, exact)?,
             };
             if matches!(clearance, Clearance::Cleared(Some(_))) {
                 tally.waived.extend(matching.iter().filter_map(limit));
@@ -161,7 +161,11 @@ impl State {
                         ruling.message = own.message.clone().or(ruling.message);
                     }
                     let waivable = Vec::from_iter(matching.iter().filter_map(limit));
-                    EvaluatedElement::Deny(self.unless_futile(*ruling, tally, element, &waivable)?)
+                    EvaluatedElement::Deny(
+                        self.limit_denial_if_approval_is_useless(
+                            *ruling, tally, element, &waivable,
+                        )?,
+                    )
                 }
                 Clearance::Cleared(request) => match evaluate(tally, element, layer)? {
                     EvaluatedElement::Allow(held, _) => EvaluatedElement::Allow(held, request),
@@ -206,14 +210,14 @@ impl State {
     }
 
     /// Replaces a new approval request by a limit's denial, if no approval could let the call run.
-    fn unless_futile(
+    fn limit_denial_if_approval_is_useless(
         &self,
         ruling: DenialDetails,
         tally: &mut PendingCharges<'_>,
         element: &Element,
         waivable: &[u32],
     ) -> Result<DenialDetails, Rejection> {
-        let is_new = |request: &&ApprovalRequest| self.request(&request.id).is_none();
+        let is_new = |request: &&ApprovalRequest| self.requests.get(&request.id).is_none();
         let request = if self.version() >= RELEASE_1_2 { ruling.request.as_deref() } else { None };
         let until = request.filter(is_new).map(|request| request.until);
         match until.and_then(|until| tally.denies_until(&element.decision, waivable, until)) {
@@ -223,8 +227,8 @@ impl State {
     }
 
     /// Whether the tool's pinning state is the same as when the call was evaluated.
-    fn is_pinned_so(&self, server: ServerId, grant: &GrantId, element: &Element) -> bool {
-        let has_list = |_: &&str| self.inventory(server).first_list_ends.is_some();
+    fn is_pin_unchanged(&self, server: ServerId, grant: &GrantId, element: &Element) -> bool {
+        let has_list = |_: &&str| self.tools.inventory(server).first_list_ends.is_some();
         let Some(tool) = element.tool.as_deref().filter(has_list) else {
             return true;
         };
@@ -237,7 +241,7 @@ impl State {
         agrees && accepted.map(|accepted| accepted.hash) == element.tool_definition
     }
 
-    fn clear(
+    fn evaluate_deferred_rules(
         &self,
         parties: GrantAndPolicy<'_>,
         element: &Element,
@@ -263,8 +267,8 @@ impl State {
             ExactCall::InBatch => "batch",
             ExactCall::TooLarge => "too_large",
             ExactCall::Sealed { digest, parts } => {
-                let draft = self.draft(parties.grant, policy, element, asking, *digest);
-                ruling.request = self.find_or_make(draft, parts)?.map(Box::new);
+                let draft = self.draft_request(parties.grant, policy, element, asking, *digest);
+                ruling.request = self.find_or_create_request(draft, parts)?.map(Box::new);
                 match ruling
                     .request
                     .as_deref()
@@ -284,19 +288,19 @@ impl State {
             rows.filter_map(|row| row.message.as_deref()).take(MESSAGES_MAX).collect();
         ruling.message = (!messages.is_empty()).then(|| messages.join(" "));
         ruling.reason = Some(reason);
-        ruling.hint = ruling.request.as_ref().and_then(|of| self.hint_for(of));
+        ruling.hint = ruling.request.as_ref().and_then(|of| self.denial_hint(of));
         Ok(Clearance::Stopped(ruling))
     }
 
     /// Returns the approver's message, or points to an approval of the same tool with other
     /// arguments. Models reword free text when they retry, and would otherwise ask for approval
     /// forever.
-    fn hint_for(&self, request: &ApprovalRequest) -> Option<DenialHint> {
+    fn denial_hint(&self, request: &ApprovalRequest) -> Option<DenialHint> {
         if request.status == ApprovalStatus::Refused {
             let message = request.terms.as_ref()?.message.as_deref()?;
             return Some(DenialHint::Rejected(message.into()));
         }
-        let approved = self.requests_of(request.grant).filter(|other| {
+        let approved = self.requests.of_grant(request.grant).filter(|other| {
             other.status == ApprovalStatus::Approved
                 && other.tool == request.tool
                 && other.digest != request.digest
@@ -312,7 +316,7 @@ impl State {
 
     /// Drafts one request for all rules that require approval, with the highest number of approvers
     /// and the shortest lifetime among them.
-    fn draft(
+    fn draft_request(
         &self,
         grant: &Grant,
         policy: &Policy,
@@ -350,12 +354,12 @@ impl State {
 
     /// Finds or creates the approval request for exactly this call. Returns `None` if there is no
     /// room for a new request.
-    fn find_or_make(
+    fn find_or_create_request(
         &self,
         draft: ApprovalRequest,
         parts: &[Vec<u8>],
     ) -> Result<Option<ApprovalRequest>, CommandResult> {
-        let same = self.requests_of(draft.grant).filter(|known| {
+        let same = self.requests.of_grant(draft.grant).filter(|known| {
             known.status != ApprovalStatus::Void
                 && !known.is_in_use()
                 && self.now() < known.until
@@ -382,12 +386,12 @@ impl State {
                 _ => limits::SEALED_BYTES,
             };
             within("arguments", part.len(), most)?;
-            if sealed_by(part) != self.vault().and_then(VaultRow::newest) {
+            if sealed_by(part) != self.credentials.vault().and_then(VaultRow::newest) {
                 return Err(CommandResult::Stale);
             }
         }
         let id =
-            self.displaced_by(draft.grant, parts).and_then(|_| self.next_request_id(draft.call));
+            self.displaced_by(draft.grant, parts).and_then(|_| self.requests.next_id(draft.call));
         Ok(id.map(|id| ApprovalRequest { id, parts: parts.to_vec(), ..draft }))
     }
 }

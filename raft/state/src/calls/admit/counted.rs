@@ -6,7 +6,7 @@ use tollbook_audit::record::{Record, RefusedRecord};
 
 use super::{SOURCE_UNKNOWN, too_large};
 use crate::approvals::change_sets::NO_PROPOSER;
-use crate::audit::entry::{Entry, EntryMeta};
+use crate::audit::entry::Entry;
 use crate::audit::text;
 use crate::command::{Command, CountedDenials, Micros, OwnerProof};
 use crate::effects::{CommandResult, ElementResult};
@@ -20,15 +20,14 @@ impl State {
     /// nothing else: they count for no automatic lock, and no call begins to wait for approval.
     #[must_use]
     pub fn plain_denials(&self, intent: Command, now: Micros) -> Option<Vec<ElementResult>> {
-        let meta = EntryMeta { term: 0, log_index: 0, node: 0, stamp: None };
-        let mut entry = Entry::new(meta, now.max(self.now()));
+        let mut entry = Entry::uncommitted(now.max(self.now()));
         let result = self.clone().command(&mut entry, NO_PROPOSER, intent);
         let CommandResult::Denied(elements) = result else {
             return None;
         };
         let is_plain = |element: &ElementResult| match element {
             ElementResult::Denied(denial) if let Some((id, _)) = &denial.request => {
-                self.request(id).is_some_and(|request| {
+                self.requests.get(id).is_some_and(|request| {
                     request.options.wait_seconds == 0
                         && request.options.owner != Some(OwnerProof::Client)
                 })
@@ -49,12 +48,12 @@ impl State {
         }
         let first = self.next_index(entry);
         for CountedDenials { grant, tool, rule, count } in all {
-            if !self.grants.contains_key(grant) {
+            if !self.grants.contains(grant) {
                 self.deny_auth_record(entry, SOURCE_UNKNOWN, REASON, None, *count);
                 continue;
             }
             let record = RefusedRecord {
-                gs: self.next_gs(entry, grant),
+                gs: self.record_counts.next_gs(entry, grant),
                 grant: &text::grant(grant),
                 reason: REASON,
                 count: *count,

@@ -91,7 +91,7 @@ pub(super) fn barring_marks(facts: Option<&RuleFacts>, open: &[DeferredRule]) ->
 
 impl State {
     fn mark_holder(&self, grant: &GrantId) -> SetHolder {
-        self.holder_of(grant).unwrap_or(SetHolder::Grant(*grant))
+        self.directory.holder_of(grant).unwrap_or(SetHolder::Grant(*grant))
     }
 
     /// Whether the marks and the decision let a deferred rule of a single call match.
@@ -103,7 +103,7 @@ impl State {
         rule: u32,
         resumes: Option<Handle>,
     ) -> bool {
-        let resumed = resumes.and_then(|asks| Some(self.rounds.get(&(*grant, asks))?.call));
+        let resumed = resumes.and_then(|asks| Some(self.rounds.rows.get(&(*grant, asks))?.call));
         self.facts_match_after(grant, facts, rule, resumed, &[])
     }
 
@@ -112,7 +112,7 @@ impl State {
         parts.facts_of(call).is_none_or(|facts| {
             let mut earlier = Vec::from_iter(uses_until(parts, call));
             earlier.pop();
-            let resumed = self.round(&parts.asked).map(|round| round.call);
+            let resumed = self.rounds.resumed_by(&parts.asked).map(|round| round.call);
             self.facts_match_after(&parts.asked.intent.grant, facts, rule, resumed, &earlier)
         })
     }
@@ -146,7 +146,7 @@ impl State {
     /// Checks that the facts are within their limits, and rest on the present key and checks.
     pub(super) fn check_facts(&self, parts: &IntentParts) -> Result<(), CommandResult> {
         within("facts", parts.facts.len(), parts.asked.intent.elements.len())?;
-        let key = || self.holder_key(SetHolder::Marks).map(|key| key.id);
+        let key = || self.known.holder_key(SetHolder::Marks).map(|key| key.id);
         for (_, facts) in &parts.facts {
             let RuleFacts { marks, checks } = &**facts;
             within("marks", marks.as_ref().map_or(0, |it| it.hashes().count()), MARKS_MAX)?;
@@ -155,7 +155,7 @@ impl State {
             within("reason", reason, CHECK_REASON_BYTES_MAX / 2)?;
             let mut asked = checks.decisions.iter().filter(|it| it.answer != CheckAnswer::NotAsked);
             let is_current = asked.all(|decision| {
-                let check = self.external_check(&decision.check);
+                let check = self.checks.get(&decision.check);
                 let present =
                     check.map_or((0, false), |it| (it.revision, it.settings.is_record_only));
                 present == (decision.revision, decision.is_record_only)
@@ -175,7 +175,7 @@ impl State {
         parts: &IntentParts,
         evaluated: &mut [EvaluatedElement],
     ) -> Result<(), CommandResult> {
-        let stored = self.mark_count(self.mark_holder(&grant.id));
+        let stored = self.marks.count_of(self.mark_holder(&grant.id));
         let mut added = 0_usize;
         for (element, evaluated) in parts.asked.intent.elements.iter().zip(&mut *evaluated) {
             let Some(facts) = parts.facts_of(element.call) else { continue };
@@ -223,7 +223,7 @@ impl State {
     /// Stores the marks of admitted calls. A resumed call takes over those of its last round.
     pub(super) fn leave_marks(&mut self, entry: &mut Entry, parts: &IntentParts) {
         let holder = self.mark_holder(&parts.asked.intent.grant);
-        let resumed = self.round(&parts.asked).map(|round| round.call);
+        let resumed = self.rounds.resumed_by(&parts.asked).map(|round| round.call);
         let now = entry.t;
         for (call, facts) in &parts.facts {
             for (hash, until) in facts.marks.iter().flat_map(|used| left_at(used, now)) {
@@ -231,7 +231,7 @@ impl State {
                     self.marks.remove(entry, (resumed, hash));
                 }
                 if !planted::is(Bug::DropMarks) {
-                    entry.touch(self.marks.insert(Mark { call: *call, hash, holder, until }));
+                    self.marks.insert(entry, Mark { call: *call, hash, holder, until });
                 }
             }
         }

@@ -29,7 +29,7 @@ pub(super) fn prepared(version: u16) -> World {
     world.accept(vec![
         vault::key(1),
         teams::team("red"),
-        KnownCommand::KeyPut(world.state.holder_of(&GRANT).unwrap(), known::KEY).into(),
+        KnownCommand::KeyPut(world.state.directory.holder_of(&GRANT).unwrap(), known::KEY).into(),
         KnownCommand::KeyPut(SetHolder::Marks, marks::KEY).into(),
     ]);
     world.sign_in("ann", 100);
@@ -40,7 +40,7 @@ pub(super) fn prepared(version: u16) -> World {
 pub(super) fn filling(world: &mut World, bound: Bound, n: u8) -> Vec<Command> {
     let actor = String::from("admin");
     let name = format!("{}-name", char::from(b'a' + n));
-    let ann = world.state.holder_of(&GRANT).unwrap();
+    let ann = world.state.directory.holder_of(&GRANT).unwrap();
     let admit = Command::Intent(intent(vec![allow(n, vec![charge(0, 1)])]));
     let handle = Handle([n; 16]);
     vec![match bound {

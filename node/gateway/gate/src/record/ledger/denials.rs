@@ -135,7 +135,7 @@ impl Ledger {
         }
         self.replica.read(|state| {
             let pending = if denial.reason == Some("ask") { denial.request.as_ref() } else { None };
-            let request = pending.and_then(|(id, _)| state.request(id));
+            let request = pending.and_then(|(id, _)| state.requests.get(id));
             let wait_seconds = request.map_or(0, |request| request.options.wait_seconds);
             let of_values =
                 || tests_values(state, grant, &denial)?.then(|| UNKNOWN_VALUE_ADVICE.to_owned());
@@ -161,8 +161,8 @@ impl Ledger {
         request: &ApprovalRequest,
     ) -> Option<String> {
         request.options.owner?;
-        state.sign_in_rules()?;
-        let owner = state.grant(&request.grant)?.owner.as_deref()?;
+        state.sso_rules.get()?;
+        let owner = state.grants.get(&request.grant)?.owner.as_deref()?;
         state.sso_user(owner).filter(|user| !user.removed)?;
         let url = self.sso_url.as_deref()?.trim_end_matches('/');
         Some(format!("{url}/me/#/confirm/{}", request.id))

@@ -30,7 +30,7 @@ impl Ledger {
     }
 
     fn fact(&self, key: &HookKey) -> Option<HookFact> {
-        self.replica.read(|state| state.hook_fact(key).cloned())
+        self.replica.read(|state| state.hooks.fact(key).cloned())
     }
 
     /// The session's first directory, if `cwd` is at or below it.
@@ -66,7 +66,7 @@ impl Ledger {
         self.replica.read(|state| {
             state.unreported_call(&asked.key).is_some_and(|(call, since)| {
                 now.0.saturating_sub(since.0) < REPEAT_WITHIN_US
-                    && state.hook_fact(&asked.key) == Some(&HookFact::Call(call, asked.arguments))
+                    && state.hooks.fact(&asked.key) == Some(&HookFact::Call(call, asked.arguments))
             })
         })
     }

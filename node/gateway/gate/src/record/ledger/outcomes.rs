@@ -139,8 +139,8 @@ impl Ledger {
         };
         let (is_known, has_text) = self.replica.read(|state| {
             (
-                state.task_origin(grant.id, handle) == Some(&origin),
-                state.task_policy(&origin.policy).is_some(),
+                state.tasks.origin(grant.id, handle) == Some(&origin),
+                state.tasks.policy_text(&origin.policy).is_some(),
             )
         });
         if is_known && has_text {
@@ -150,7 +150,7 @@ impl Ledger {
         // result.
         let stored = || {
             self.replica.read(|state| {
-                Some(state.policies().find(|it| it.digest == origin.policy)?.text.clone())
+                Some(state.policies.iter().find(|it| it.digest == origin.policy)?.text.clone())
             })
         };
         let source = || inspector.policy.own().source().map(str::to_owned).or_else(stored);
@@ -161,7 +161,7 @@ impl Ledger {
     /// Stores the handles that a server issued to the grant, before the client receives them.
     async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
         let new: Vec<Handle> = self.replica.read(|state| {
-            let is_new = |handle: &&Handle| !state.owns_handle(&grant.id, handle);
+            let is_new = |handle: &&Handle| !state.tasks.owns_handle(&grant.id, handle);
             let known = state.version() >= HANDLES;
             let new = handed.iter().filter(is_new).copied();
             if known { new.collect() } else { Vec::new() }

@@ -27,7 +27,7 @@ use crate::web::respond::{self, JsonBody};
 const SELECTED_MAX: usize = 64;
 
 fn may_confirm(state: &ClusterState, user: &str, request: &ApprovalRequest) -> bool {
-    let owner = state.grant(&request.grant).and_then(|grant| grant.owner.as_deref());
+    let owner = state.grants.get(&request.grant).and_then(|grant| grant.owner.as_deref());
     approvals::owner_proof(state, request).is_some() && state.is_owned_by(owner, user)
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn list(
         let mut pending: Vec<_> = visitor
             .grants(state)
             .into_iter()
-            .flat_map(|grant| state.requests_of(grant.id))
+            .flat_map(|grant| state.requests.of_grant(grant.id))
             .filter(|it| it.status == ApprovalStatus::Waiting && now < it.until)
             .filter(|it| user.is_some_and(|user| may_confirm(state, user, it)))
             .collect();

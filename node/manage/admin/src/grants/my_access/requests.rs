@@ -43,7 +43,7 @@ fn shown(state: &ClusterState, user: &str, offer: AccessOffer<'_>) -> Requestabl
     let server = offer.server.id;
     let held = state.requested_grant(user, server);
     let held = held.filter(|grant| grant.policy.as_deref() == Some(offer.policy));
-    let own = state.change_requests().filter(|request| {
+    let own = state.changes.iter().filter(|request| {
         matches!(&request.change, ProposedChange::Access(it)
             if it.server == server && it.policy == offer.policy
                 && state.is_same_user(&it.user, user))
@@ -51,11 +51,11 @@ fn shown(state: &ClusterState, user: &str, offer: AccessOffer<'_>) -> Requestabl
     let status = own.max_by_key(|request| request.asked).map(|request| request.status);
     let status =
         status.filter(|it| matches!(it, ApprovalStatus::Waiting | ApprovalStatus::Refused));
-    let tools = state.tools_of(server).filter(|tool| tool.accepted.is_some());
+    let tools = state.tools.of_server(server).filter(|tool| tool.accepted.is_some());
     RequestableAccess {
         server: offer.server.name.clone(),
         policy: offer.policy.to_owned(),
-        team: state.team_of_server(server).map(str::to_owned),
+        team: state.teams.team_of_server(server).map(str::to_owned),
         description: offer.description.map(str::to_owned),
         max: offer.max.to_owned(),
         tools: tools.map(|tool| tool.name.clone()).collect(),

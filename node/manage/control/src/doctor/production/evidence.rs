@@ -63,10 +63,11 @@ impl Deployment<'_> {
     pub(super) fn gives_role(&self, role: StaffRole) -> bool {
         let state = self.state;
         let mut assigned = state
-            .staff()
-            .filter(|staff| state.now() < staff.expires && !state.is_suspended(&staff.user));
+            .roles
+            .iter()
+            .filter(|staff| state.now() < staff.expires && !state.scim.is_suspended(&staff.user));
         self.sso_roles.contains(&role)
-            || assigned.any(|staff| state.roles_in(staff, None).any(|held| held == role))
+            || assigned.any(|staff| state.teams.roles_in(staff, None).any(|held| held == role))
     }
 
     pub(super) fn seen_within(&self, time: Option<Micros>, age_max: Duration) -> ItemEvidence {
@@ -103,14 +104,17 @@ impl Deployment<'_> {
             return ItemEvidence::Missing;
         }
         let exposes_token = |server: &&Server| {
-            server.upstream.exposes_credentials(self.state.connector(&server.id).is_some())
+            server.upstream.exposes_credentials(self.state.connectors.get(&server.id).is_some())
         };
-        self.state.servers().find(exposes_token).map_or(ItemEvidence::Configured(None), |server| {
-            ItemEvidence::Broken(format!(
-                "server `{}` gets its credentials over plain HTTP; give it an `https` URL",
-                server.name
-            ))
-        })
+        self.state.servers.iter().find(exposes_token).map_or(
+            ItemEvidence::Configured(None),
+            |server| {
+                ItemEvidence::Broken(format!(
+                    "server `{}` gets its credentials over plain HTTP; give it an `https` URL",
+                    server.name
+                ))
+            },
+        )
     }
 
     pub(super) fn load_balancer(&self) -> ItemEvidence {
@@ -121,7 +125,7 @@ impl Deployment<'_> {
     }
 
     pub(super) fn sso(&self) -> ItemEvidence {
-        match self.config.sso.listen.is_some() && self.state.sign_in_rules().is_some() {
+        match self.config.sso.listen.is_some() && self.state.sso_rules.get().is_some() {
             true => of_probe(&self.found.slow.provider),
             false => ItemEvidence::Missing,
         }
@@ -158,7 +162,7 @@ impl Deployment<'_> {
                 DeliveryState::Untried => ItemEvidence::Configured(None),
             }
         };
-        let exports = self.state.destinations().filter(|one| one.settings.kind.is_export());
+        let exports = self.state.destinations.iter().filter(|one| one.settings.kind.is_export());
         exports.map(evidence).max().unwrap_or(ItemEvidence::Missing)
     }
 
@@ -178,7 +182,7 @@ impl Deployment<'_> {
             let advice = format!("nothing was sent lately; run `tollbook destination test {name}`");
             self.seen_within(last, NOTIFICATION_AGE_MAX).max(ItemEvidence::Configured(Some(advice)))
         };
-        let webhooks = self.state.destinations().filter(|one| one.settings.kind.is_webhook());
+        let webhooks = self.state.destinations.iter().filter(|one| one.settings.kind.is_webhook());
         webhooks.map(evidence).max().unwrap_or(ItemEvidence::Missing)
     }
 }

@@ -97,7 +97,7 @@ impl StateReplay<'_> {
                     .team_commands(change)
                     .is_some_and(|all| all.into_iter().all(|it| self.run(it)));
                 // The known values can be newer than the change, and so belong to a later team.
-                self.state.take_known_values(before);
+                self.state.known = before.known;
                 if is_done { ChangeResult::Done } else { all_calls() }
             }
             ObjectKind::SsoRules => self.sso_rules_change(change),
@@ -141,7 +141,7 @@ impl StateReplay<'_> {
 
     fn sso_rules_change(&mut self, change: &RecordedChange) -> ChangeResult {
         // The recorded text has all teams' rules, also if none are left.
-        let teams = self.state.sso_rule_parts().into_iter().flat_map(|(_, it)| it.into_keys());
+        let teams = self.state.sso_rules.parts().into_iter().flat_map(|(_, it)| it.into_keys());
         for team in Vec::from_iter(teams) {
             self.run(TeamCommand::SsoRulesPut {
                 actor: ACTOR.to_owned(),
@@ -154,7 +154,7 @@ impl StateReplay<'_> {
 
     /// A record hides what may be secret in a server's definition, so none can be rebuilt.
     fn server_change(&mut self, change: &RecordedChange) -> ChangeResult {
-        let known = server_id(&change.target).filter(|id| self.state.server(id).is_some());
+        let known = server_id(&change.target).filter(|id| self.state.servers.get(id).is_some());
         let locked = ChangeResult::Locked(LockTarget { server: known, ..LockTarget::default() });
         let actor = ACTOR.to_owned();
         if change.action() == AdminAction::ServerRemove {
@@ -279,7 +279,7 @@ fn list_after(change: &RecordedChange, name: &str) -> Option<Vec<String>> {
 }
 
 fn issuer_revision(state: &State, name: &str) -> u64 {
-    state.issuer(name).map_or(0, |issuer| issuer.revision)
+    state.issuers.get(name).map_or(0, |issuer| issuer.revision)
 }
 
 /// Known values are at most seconds behind the records, so a removal only locks their holder.

@@ -27,7 +27,9 @@ impl StateReplay<'_> {
 
     /// A revoked grant of this user. Commands need one to know a user who is newer than the state.
     pub(super) fn stand_in(&mut self, owner: &str) -> Result<GrantId, ReplayError> {
-        if let Some(grant) = self.stand_ins.get(owner).filter(|it| self.state.grant(it).is_some()) {
+        if let Some(grant) =
+            self.stand_ins.get(owner).filter(|it| self.state.grants.get(it).is_some())
+        {
             return Ok(*grant);
         }
         let (grant, token) = unknown_token()?;
@@ -55,8 +57,8 @@ impl StateReplay<'_> {
 
     /// Whether a restored cluster can get calls that match the target.
     pub(super) fn exists(&self, target: &LockTarget) -> bool {
-        let is_active = |id| self.state.grant(&id).is_some_and(|it| it.revoked_at.is_none());
-        target.server.is_none_or(|id| self.state.server(&id).is_some())
+        let is_active = |id| self.state.grants.get(&id).is_some_and(|it| it.revoked_at.is_none());
+        target.server.is_none_or(|id| self.state.servers.get(&id).is_some())
             && target.grant.is_none_or(is_active)
     }
 
@@ -70,7 +72,7 @@ impl StateReplay<'_> {
             return Ok(None);
         }
         // The lock on all calls takes the lowest free ID.
-        let free = (1..=u32::MAX).map(LockId).find(|id| self.state.lock(*id).is_none());
+        let free = (1..=u32::MAX).map(LockId).find(|id| self.state.locks.get(*id).is_none());
         let id = free.ok_or(ReplayError::Refused("a lock"))?;
         let terms = LockTerms {
             id,

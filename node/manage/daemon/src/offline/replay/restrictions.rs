@@ -56,7 +56,7 @@ impl StateReplay<'_> {
     /// The change stays listed, because its record lacks what keeps a result from adding the values
     /// again.
     fn remove_values(&mut self, change: &RecordedChange) {
-        let mut holders = self.state.holder_keys().map(|(holder, _)| holder);
+        let mut holders = self.state.known.holder_keys().map(|(holder, _)| holder);
         let Some(holder) = holders.find(|holder| holder.target() == change.target) else {
             return;
         };

@@ -29,12 +29,13 @@ impl StateReplay<'_> {
     fn listing_of(&self, manifest: ReplayedManifest) -> Option<Listing> {
         let server = server_id(&manifest.server)?;
         let name = manifest.tool?;
-        if self.state.inventory(server).on_change == OnChange::Note {
+        if self.state.tools.inventory(server).on_change == OnChange::Note {
             return None;
         }
         let hash = unhex(&manifest.after)?;
-        let tool = self.state.tool(server, &name).into_iter();
-        let stored = tool.flat_map(|it| self.state.definitions_of(it)).find(|it| it.hash == hash);
+        let tool = self.state.tools.get(server, &name).into_iter();
+        let stored =
+            tool.flat_map(|it| self.state.tools.definitions_of(it)).find(|it| it.hash == hash);
         let is_quarantined = [ToolState::New, ToolState::Changed]
             .iter()
             .any(|state| manifest.state.as_deref() == Some(state.name()));

@@ -106,7 +106,7 @@ impl StateReplay<'_> {
         }
         self.advance_to(intent.t)?;
         if let Some(owner) = intent.owner.as_ref()
-            && self.state.grant(&grant).is_none()
+            && self.state.grants.get(&grant).is_none()
         {
             self.usage.owners.insert(grant, owner.clone());
         }
@@ -167,7 +167,7 @@ impl StateReplay<'_> {
     /// Resets a label counter. The target is a user, or a grant without one.
     pub(super) fn review(&mut self, change: &RecordedChange) -> Result<ChangeResult, ReplayError> {
         self.flush_usage()?;
-        let grant = grant_id(&change.target).and_then(|id| self.state.grant(&id));
+        let grant = grant_id(&change.target).and_then(|id| self.state.grants.get(&id));
         let of_user = || Account::Owner(UserKey::of(&change.target).into());
         let account = grant.map_or_else(of_user, |grant| self.state.account_of(grant));
         let review = change.name.split_once(": ").map(|(label, reason)| ToolCommand::Review {
@@ -182,7 +182,7 @@ impl StateReplay<'_> {
     /// Adds the pending usage to the state.
     pub(super) fn flush_usage(&mut self) -> Result<(), ReplayError> {
         let mut quotas = std::mem::take(&mut self.usage.quotas);
-        for (key, stored) in self.state.counters() {
+        for (key, stored) in self.state.counters.iter() {
             if let Some(used) = quotas.get_mut(key) {
                 *used = used.saturating_add(stored);
             }
@@ -205,7 +205,7 @@ impl StateReplay<'_> {
         for ((mut grant, label), bytes) in std::mem::take(&mut self.usage.labels) {
             if let Some(owner) = self.usage.owners.get(&grant).cloned() {
                 grant = self.stand_in(&owner)?;
-            } else if self.state.grant(&grant).is_none() {
+            } else if self.state.grants.get(&grant).is_none() {
                 // A new grant without a user is not restored, and nothing shares its counters.
                 continue;
             }
@@ -237,8 +237,8 @@ impl StateReplay<'_> {
             grant = self.stand_in(&owner).ok()?;
         }
         // The first mark creates the key, without which it matches nothing.
-        self.state.holder_key(SetHolder::Marks)?;
-        let holder = self.state.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
+        self.state.known.holder_key(SetHolder::Marks)?;
+        let holder = self.state.directory.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
         let marks = intent.marks.iter().map(|(hash, until)| {
             let call = CallId(Uuid::try_parse(&intent.call).ok()?.into_bytes());
             let hash = ValueHash(unhex_all(hash)?.try_into().ok()?);
@@ -255,7 +255,7 @@ impl StateReplay<'_> {
         let names = own.chain(intent.guardrails.iter().map(|(name, _)| name));
         let names = if has_result { Vec::from_iter(names) } else { Vec::new() };
         let mut labels = Vec::new();
-        for stored in names.into_iter().filter_map(|name| self.state.policy(name)) {
+        for stored in names.into_iter().filter_map(|name| self.state.policies.get(name)) {
             let compiled = self.usage.policies.entry(stored.digest.0);
             if let Some(policy) =
                 compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok())
@@ -282,7 +282,7 @@ impl StateReplay<'_> {
             ("server", _) => Account::Server(server_id(&intent.server)?),
             ("owner", Some(owner)) => Account::Owner(UserKey::of(owner).into()),
             ("owner", None) => {
-                let holder = self.state.grant(&grant).map(|it| self.state.token_holder(it).id);
+                let holder = self.state.grants.get(&grant).map(|it| self.state.token_holder(it).id);
                 Account::Ownerless(holder.unwrap_or(grant))
             }
             _ => return None,

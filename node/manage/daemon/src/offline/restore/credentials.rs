@@ -30,14 +30,14 @@ pub(super) struct OpenedCredential {
 
 /// Decrypts all credentials.
 pub(super) fn open(state: &State, opens: &RestoreKey) -> Result<Vec<OpenedCredential>, VaultError> {
-    open_some(state, opens, state.credentials().filter(|one| one.has_value()))
+    open_some(state, opens, state.credentials.iter().filter(|one| one.has_value()))
 }
 
 impl RestoreKey {
     /// Decrypts payloads with the keys in a backup's state. Fails for another cluster's key.
     pub fn decryptor(&self, state: &State) -> Result<Decryptor, VaultError> {
         let mut secrets = Vec::new();
-        for one in state.credentials().filter(|one| one.has_value()) {
+        for one in state.credentials.iter().filter(|one| one.has_value()) {
             if let Some(generation) = one.payload_generation() {
                 let opened = open_some(state, self, [one].into_iter())?.pop();
                 let secret = opened.and_then(|opened| read_secret(generation, &opened.value));
@@ -53,7 +53,7 @@ fn open_some<'s>(
     opens: &RestoreKey,
     credentials: impl Iterator<Item = &'s Credential>,
 ) -> Result<Vec<OpenedCredential>, VaultError> {
-    let Some(row) = state.vault() else {
+    let Some(row) = state.credentials.vault() else {
         return Ok(Vec::new());
     };
     let unwrapped = |number| {
@@ -107,12 +107,12 @@ pub(super) fn seal(all: &[OpenedCredential], seal_key: &Token) -> Result<Vec<Com
 /// The names of the credentials that users have set, as `name` or `user/name`.
 pub(super) fn names(state: &State, is_wanted: impl Fn(&Credential) -> bool) -> Vec<String> {
     let names =
-        state.credentials().filter(|one| !one.is_internal() && is_wanted(one)).map(
-            |one| match &one.owner {
+        state.credentials.iter().filter(|one| !one.is_internal() && is_wanted(one)).map(|one| {
+            match &one.owner {
                 Some(owner) => format!("{owner}/{}", one.name),
                 None => one.name.clone(),
-            },
-        );
+            }
+        });
     let mut names: Vec<String> = names.collect();
     names.sort_unstable();
     names

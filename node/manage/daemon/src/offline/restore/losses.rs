@@ -15,12 +15,12 @@ const CREDENTIALS_NAMED_MAX: usize = 10;
 
 /// Whether the restore can decrypt day keys, known values and the marks' key.
 pub(super) fn has_payload_secret(state: &State, key: Option<&RestoreKey>) -> bool {
-    let mut secrets = state.credentials().filter(|one| one.payload_generation().is_some());
+    let mut secrets = state.credentials.iter().filter(|one| one.payload_generation().is_some());
     key.is_some() && secrets.all(Credential::has_value)
 }
 
 pub(super) fn keeps_marks(state: &State, has_key: bool) -> bool {
-    has_key && state.holder_key(SetHolder::Marks).is_some()
+    has_key && state.known.holder_key(SetHolder::Marks).is_some()
 }
 
 /// The expiry of each active mark that is lost.
@@ -32,7 +32,7 @@ pub(super) fn lost_marks(
 ) -> Vec<Micros> {
     let mut lost = replayed.lost_marks.clone();
     if !keeps_marks(state, has_key) {
-        lost.extend(state.marks().map(|mark| mark.until));
+        lost.extend(state.marks.iter().map(|mark| mark.until));
     }
     lost.retain(|until| now < *until);
     lost
@@ -40,7 +40,7 @@ pub(super) fn lost_marks(
 
 /// Makes the rules on these marks deny, and those on marks that an earlier restore has lost.
 pub(super) fn lost_mark_commands(state: &State, lost: &[Micros], now: Micros) -> Vec<Command> {
-    let earlier = state.lost_marks(now).map(|(name, until)| {
+    let earlier = state.recovery.lost_marks(now).map(|(name, until)| {
         let names = vec![name.to_owned()];
         RecoveryCommand::MarksLost { actor: ACTOR.to_owned(), names, until }.into()
     });

@@ -24,7 +24,7 @@ pub(super) fn server(server: &tollbook_state::Server) -> Command {
 }
 
 pub(super) fn software(state: &State) -> Vec<Command> {
-    let histories = state.software_histories().cloned().map(Box::new);
+    let histories = state.software.histories().cloned().map(Box::new);
     histories.map(Command::SoftwareRestore).collect()
 }
 
@@ -110,7 +110,7 @@ pub(super) fn quotas(counters: &[Counter]) -> Vec<Command> {
 }
 
 pub(super) fn connectors(state: &State) -> Vec<Command> {
-    let puts = state.connectors().map(|connector| OAuthCommand::ConnectorPut {
+    let puts = state.connectors.iter().map(|connector| OAuthCommand::ConnectorPut {
         actor: ACTOR.to_owned(),
         connector: connector.clone(),
         credentials: Vec::new(),
@@ -120,13 +120,14 @@ pub(super) fn connectors(state: &State) -> Vec<Command> {
 
 pub(super) fn sign_in_rules(state: &State) -> Vec<Command> {
     let put = state
-        .sign_in_rules()
+        .sso_rules
+        .get()
         .map(|rules| OAuthCommand::RulesPut { actor: ACTOR.to_owned(), text: rules.text.clone() });
     put.into_iter().map(Command::from).collect()
 }
 
 pub(super) fn users(state: &State) -> Vec<Command> {
-    let users: Vec<_> = state.users().cloned().collect();
+    let users: Vec<_> = state.directory.iter().cloned().collect();
     let imports = users
         .chunks(limits::IMPORTED)
         .map(|users| UserCommand::Import { users: users.to_vec(), grants: Vec::new() });
@@ -136,28 +137,28 @@ pub(super) fn users(state: &State) -> Vec<Command> {
 /// Restores SSO users, including their removal and their revoked grants. `kept` holds the restored
 /// grants.
 pub(super) fn sso_users(state: &State, kept: &BTreeSet<GrantId>) -> Vec<Command> {
-    let sso_users = state.sso_users().cloned().map(|mut sso_user| {
-        sso_user.grants.retain(|_, id| kept.contains(id) || state.is_revoked(id));
+    let sso_users = state.sso_users.iter().cloned().map(|mut sso_user| {
+        sso_user.grants.retain(|_, id| kept.contains(id) || state.grants.is_revoked(id));
         OAuthCommand::SsoUserRestore(sso_user)
     });
     sso_users.map(Command::from).collect()
 }
 
 pub(super) fn inventories(state: &State) -> Vec<Command> {
-    let inventories = state.servers().map(|server| {
+    let inventories = state.servers.iter().map(|server| {
         ToolCommand::InventoryRestore(
-            state.inventory(server.id),
-            state.pins_of(server.id).cloned().collect(),
+            state.tools.inventory(server.id),
+            state.tools.pins_of(server.id).cloned().collect(),
         )
     });
-    let tools = state.servers().flat_map(|server| state.pins_of(server.id));
-    let variants = tools.filter_map(|tool| state.variants(tool.server, &tool.name));
+    let tools = state.servers.iter().flat_map(|server| state.tools.pins_of(server.id));
+    let variants = tools.filter_map(|tool| state.tools.variants(tool.server, &tool.name));
     let variants = variants.cloned().map(ToolCommand::VariantsRestore);
-    let pins = state.servers().filter(|server| state.pinned_hashes(server.id).is_some());
+    let pins = state.servers.iter().filter(|server| state.tools.pinned_hashes(server.id).is_some());
     let pins = pins.map(|server| AdminCommand::ToolsPin {
         actor: ACTOR.to_owned(),
         server: server.id,
-        hashes: state.accepted_hashes(server.id),
+        hashes: state.tools.accepted_hashes(server.id),
     });
     let commands = inventories.chain(variants).map(Command::from);
     commands.chain(pins.map(Command::from)).collect()
@@ -165,14 +166,15 @@ pub(super) fn inventories(state: &State) -> Vec<Command> {
 
 pub(super) fn sums(state: &State) -> Vec<Command> {
     let sums = state
-        .stored_sums()
+        .labels
+        .stored()
         .map(|(account, sums)| ToolCommand::SumsRestore(account.clone(), sums.to_vec()));
     sums.map(Command::from).collect()
 }
 
 /// A role from SSO comes back when its user signs in.
 pub(super) fn roles(state: &State) -> Vec<Command> {
-    let assigned = state.staff().filter(|staff| !state.is_sso_role(&staff.user));
+    let assigned = state.roles.iter().filter(|staff| !state.is_sso_role(&staff.user));
     let roles = assigned.map(|staff| AdminCommand::RolesAssign {
         further: state.further_roles(&staff.user).to_vec(),
         actor: ACTOR.to_owned(),
@@ -188,7 +190,7 @@ pub(super) fn roles(state: &State) -> Vec<Command> {
 pub(super) fn two_person(state: &State) -> Command {
     let force = ConsoleCommand::Force {
         actor: ACTOR.to_owned(),
-        setting: state.two_person(),
+        setting: state.changes.two_person_mode(),
         reason: None,
     };
     force.into()
@@ -196,7 +198,7 @@ pub(super) fn two_person(state: &State) -> Command {
 
 /// Exports begin again, with the first record of the new log.
 pub(super) fn destinations(state: &State) -> Vec<Command> {
-    let puts = state.destinations().map(|one| ExportCommand::DestinationPut {
+    let puts = state.destinations.iter().map(|one| ExportCommand::DestinationPut {
         actor: ACTOR.to_owned(),
         name: one.name.clone(),
         settings: one.settings.clone(),
@@ -207,13 +209,14 @@ pub(super) fn destinations(state: &State) -> Vec<Command> {
 
 pub(super) fn legal_holds(state: &State) -> Vec<Command> {
     let holds = state
-        .legal_holds()
+        .legal_holds
+        .iter()
         .map(|hold| ExportCommand::HoldPut { actor: ACTOR.to_owned(), hold: hold.clone() });
     holds.map(Command::from).collect()
 }
 
 pub(super) fn locks(state: &State, now: Micros) -> Vec<Command> {
-    let locks = state.locks(now).map(|lock| LockCommand::Restore {
+    let locks = state.locks.active(now).map(|lock| LockCommand::Restore {
         actor: ACTOR.to_owned(),
         terms: lock.terms.clone(),
         placed: lock.placed,

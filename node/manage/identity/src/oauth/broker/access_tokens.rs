@@ -66,10 +66,12 @@ impl TokenBroker {
     /// `url` is the call's destination, if it is already determined.
     fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<TokenRequester, NoToken> {
         self.store.replica.read(|state| {
-            let grant =
-                state.grant(&grant).ok_or_else(|| no_token("the grant is no longer active"))?;
-            let connector = state.connector(&grant.server);
-            let url = url.or_else(|| state.server(&grant.server)?.upstream.url());
+            let grant = state
+                .grants
+                .get(&grant)
+                .ok_or_else(|| no_token("the grant is no longer active"))?;
+            let connector = state.connectors.get(&grant.server);
+            let url = url.or_else(|| state.servers.get(&grant.server)?.upstream.url());
             if connector.is_some_and(|connector| Some(&*connector.url) != url) {
                 return Err(no_token(
                     "the server's URL has changed since it was connected; an administrator must \
@@ -212,8 +214,8 @@ impl Broker for TokenBroker {
     fn confirm(&self, sign_in: SignInId) -> BoxFuture<'_, Option<Duration>> {
         Box::pin(async move {
             let found = self.store.replica.read(|state| {
-                let sign_in = state.sign_in(&sign_in)?;
-                let parts = state.parts_of(state.grant(&sign_in.grant)?);
+                let sign_in = state.sign_ins.get(&sign_in)?;
+                let parts = state.parts_of(state.grants.get(&sign_in.grant)?);
                 let parts = parts.map(|(_, part)| Some((part.server, part.policy.clone()?)));
                 Some((sign_in.clone(), parts.collect::<Option<Vec<_>>>()?))
             });

@@ -71,7 +71,7 @@ impl TokenBroker {
         owner: &str,
     ) -> Result<Result<ConfirmedAccount, SignInEnd>, OAuthError> {
         // Asking the provider would end the sign-ins, which must work again after the suspension.
-        if self.store.replica.read(|state| state.is_suspended(owner)) {
+        if self.store.replica.read(|state| state.scim.is_suspended(owner)) {
             return Err(OAuthError::Suspended);
         }
         let provider = match self.provider_of(owner) {
@@ -154,7 +154,8 @@ impl TokenBroker {
             // The state puts the requested policy in its place, for as long as that access lasts.
             allowed.entry(*id).or_default();
         }
-        let is_mcp = |id: &ServerId| state.server(id).is_some_and(|it| !it.upstream.is_hooks());
+        let is_mcp =
+            |id: &ServerId| state.servers.get(id).is_some_and(|it| !it.upstream.is_hooks());
         allowed.retain(|id, _| *id == server || (server == ServerId::ALL && is_mcp(id)));
         allowed.into_iter().take(limits::GRANT_SERVERS).collect()
     }
@@ -173,7 +174,7 @@ impl TokenBroker {
         &self,
         sign_in: &SignIn,
     ) -> Result<Option<Admission>, OAuthError> {
-        let grant = self.store.replica.read(|state| state.grant(&sign_in.grant).cloned());
+        let grant = self.store.replica.read(|state| state.grants.get(&sign_in.grant).cloned());
         let grant = grant.ok_or(OAuthError::Barred)?;
         match self.admit(&grant.owner.unwrap_or_default(), grant.server, sign_in.created).await? {
             Ok(admission) => Ok(Some(admission)),

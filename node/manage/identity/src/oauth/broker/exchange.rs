@@ -85,7 +85,7 @@ impl TokenBroker {
     /// seconds.
     pub(super) fn exchanged(&self, grant: &GrantId, audience: &str) -> Option<StoredCredential> {
         let own = self.store.replica.read(|state| {
-            let owner = state.acting_user(state.grant(grant)?)?;
+            let owner = state.acting_user(state.grants.get(grant)?)?;
             Some(state.credential(Some(owner), PROVIDER_TOKENS)?.id)
         })?;
         let kept = self.for_audience(own, audience);

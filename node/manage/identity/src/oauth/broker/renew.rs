@@ -95,9 +95,9 @@ impl Renewal {
         let at = self.old.at;
         let end = clock.moment().after(TOKENS_WITHIN);
         while clock.moment() < end {
-            let lease = store
-                .replica
-                .read(|state| state.credential_at(at).map(|_| state.lease(&at.id).copied()));
+            let lease = store.replica.read(|state| {
+                state.credentials.at_version(at).map(|_| state.connectors.lease(&at.id).copied())
+            });
             let Some(lease) = lease else {
                 return Ok(());
             };

@@ -36,7 +36,7 @@ impl TokenBroker {
     pub fn tokens_of_server(&self, server: ServerId) -> Vec<Revocation> {
         let name = server_tokens(&server);
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
-            let all = state.credentials_named(&name);
+            let all = state.credentials.named(&name);
             all.map(|one| TokenSlot::Server(server, one.owner.clone())).collect()
         });
         slots.iter().filter_map(|slot| self.revocation(slot)).collect()
@@ -45,8 +45,10 @@ impl TokenBroker {
     /// All tokens of a user.
     pub fn tokens_of_owner(&self, owner: &str) -> Vec<Revocation> {
         let slots: Vec<TokenSlot> = self.store.replica.read(|state| {
-            let all =
-                state.connectors().map(|one| TokenSlot::Server(one.server, Some(owner.to_owned())));
+            let all = state
+                .connectors
+                .iter()
+                .map(|one| TokenSlot::Server(one.server, Some(owner.to_owned())));
             all.chain([TokenSlot::Provider(owner.to_owned())]).collect()
         });
         slots.iter().filter_map(|slot| self.revocation(slot)).collect()

@@ -134,7 +134,7 @@ fn restore(
     let (backup, replayed) = archive.read_to_restore(&folder.path().join("unpacked"), wishes)?;
     let restored = restore_temporarily(&backup, key.as_ref(), &folder.path().join("node"))?;
     problems.extend(restored.refused.iter().map(|what| format!("cannot restore {what}")));
-    let servers = backup.state.servers_without_definition();
+    let servers = backup.state.servers.without_definition();
     Ok(DataAtRisk {
         after: time(backup.report.last_us),
         seconds: now.0.saturating_sub(backup.report.last_us.0) / 1_000_000,

@@ -75,7 +75,7 @@ impl LostEvidence {
             return Ok(None);
         };
         let loss = log_loss(&lost, &config.archive);
-        if state.losses().iter().any(|known| known.loss.root == loss.root) {
+        if state.recovery.losses().iter().any(|known| known.loss.root == loss.root) {
             note(&format!("archive   has {}, whose loss is already recorded", lost_range(&loss)));
             return Ok(None);
         }
@@ -178,10 +178,10 @@ impl LostEvidence {
 
 /// Whether the survivor can store the marks of lost calls, for which it needs the marks' key.
 fn takes_marks(dir: &Dir, state: &State) -> EvidenceResult<bool> {
-    if state.two_person() == TwoPersonMode::Everything {
+    if state.changes.two_person_mode() == TwoPersonMode::Everything {
         return Ok(false);
     }
-    if state.holder_key(SetHolder::Marks).is_some() {
+    if state.known.holder_key(SetHolder::Marks).is_some() {
         return Ok(true);
     }
     // The stored state of a killed node is older than its log, in which a mark shows the key.

@@ -31,7 +31,7 @@ impl StateReplay<'_> {
         {
             return Ok(ChangeResult::Locked(self.user_target(owner)?));
         }
-        if self.state.grant(&grant).is_none() {
+        if self.state.grants.get(&grant).is_none() {
             return self.new_grant_change(grant, change);
         }
         let actor = ACTOR.to_owned();
@@ -69,7 +69,8 @@ impl StateReplay<'_> {
             return Ok(ChangeResult::Missing);
         }
         let server = after(change, "server").map_or(Some(ServerId::ALL), server_id);
-        let server = server.filter(|id| *id == ServerId::ALL || self.state.server(id).is_some());
+        let server =
+            server.filter(|id| *id == ServerId::ALL || self.state.servers.get(id).is_some());
         let is_of_sso = change.action == "grant_put" && change.revision == 1;
         let Some((server, owner)) = server.zip(after(change, "owner")) else {
             return Ok(ChangeResult::Done);
@@ -99,13 +100,13 @@ impl StateReplay<'_> {
 
     /// Gives a grant the recorded fields. `None` if that fails.
     fn put_grant(&mut self, id: GrantId, change: &RecordedChange) -> Option<()> {
-        let old = self.state.grant(&id)?.clone();
+        let old = self.state.grants.get(&id)?.clone();
         let actor = || ACTOR.to_owned();
         let server = after(change, "server").map_or(Some(ServerId::ALL), server_id)?;
         if server == ServerId::ALL && old.server != server {
             self.run(PartCommand::Remove { actor: actor(), grant: id, server: old.server });
         }
-        let old = self.state.grant(&id)?.clone();
+        let old = self.state.grants.get(&id)?.clone();
         let put = GrantPut {
             actor: actor(),
             grant: id,
@@ -128,7 +129,7 @@ impl StateReplay<'_> {
             certificate: after(change, "certificate").map(str::to_owned),
             networks: list_after(change, "networks")?,
         };
-        let is_bound = binding == self.state.binding(&id).cloned().unwrap_or_default();
+        let is_bound = binding == self.state.senders.binding(&id).cloned().unwrap_or_default();
         let bind = SenderCommand::Bind { actor: actor(), grant: id, binding };
         (is_bound || old.is_part() || self.run(bind)).then_some(())
     }

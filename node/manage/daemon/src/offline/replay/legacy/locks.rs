@@ -20,12 +20,13 @@ impl StateReplay<'_> {
             self.run(LockCommand::Remove { actor, id });
             return Ok(ChangeResult::Done);
         }
-        if self.state.lock(id).is_some() && self.run(LockCommand::SetEnd { actor, id, until }) {
+        if self.state.locks.get(id).is_some() && self.run(LockCommand::SetEnd { actor, id, until })
+        {
             return Ok(ChangeResult::Done);
         }
         let target = self.target_of(change)?;
         // The operator adds the server again, under another ID.
-        if target.server.is_some_and(|id| self.state.server(&id).is_none()) {
+        if target.server.is_some_and(|id| self.state.servers.get(&id).is_none()) {
             return Ok(ChangeResult::Locked(LockTarget::default()));
         }
         if !self.exists(&target) {
@@ -52,7 +53,7 @@ impl StateReplay<'_> {
             grant: after(change, "grant").and_then(grant_id),
         };
         // A user who is newer than the state gets another ID here.
-        if target.user.is_some_and(|id| self.state.user(&id).is_none()) {
+        if target.user.is_some_and(|id| self.state.directory.get(&id).is_none()) {
             target.user = self.user_target(after(change, "user").unwrap_or_default())?.user;
         }
         Ok(target)

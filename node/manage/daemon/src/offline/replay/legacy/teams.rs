@@ -46,10 +46,10 @@ impl StateReplay<'_> {
             Some(("team", name)) => GuardrailScope::Team(name.to_owned()),
             Some((_, id)) => GuardrailScope::Server(server_id(id)?),
         };
-        if matches!(&scope, GuardrailScope::Server(id) if self.state.server(id).is_none()) {
+        if matches!(&scope, GuardrailScope::Server(id) if self.state.servers.get(id).is_none()) {
             return after(change, "policies").is_none().then(Vec::new);
         }
-        let mut attached = self.state.guardrails();
+        let mut attached = self.state.teams.guardrails();
         let old = attached.iter().filter(|(_, scopes)| scopes.contains(&scope));
         let old = BTreeSet::from_iter(old.map(|(policy, _)| *policy));
         let new = BTreeSet::from_iter(

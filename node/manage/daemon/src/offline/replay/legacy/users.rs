@@ -74,7 +74,7 @@ impl StateReplay<'_> {
         &mut self,
         change: &RecordedChange,
     ) -> Result<ChangeResult, ReplayError> {
-        let user = self.state.scim_user_for(&change.target);
+        let user = self.state.scim.user_for(&change.target);
         if change.action != "suspension_add" || user.is_some_and(|it| !it.profile.is_active) {
             self.forget_missing(change);
             return Ok(ChangeResult::Done);
@@ -88,7 +88,7 @@ impl StateReplay<'_> {
         change: &RecordedChange,
     ) -> Result<ChangeResult, ReplayError> {
         let actor = ACTOR.to_owned();
-        let mut setting = self.state.scim_setting().cloned().unwrap_or_default();
+        let mut setting = self.state.scim.setting().cloned().unwrap_or_default();
         let command = match &*change.action {
             "scim_refused" => return Ok(ChangeResult::Done),
             "scim_token" => {
@@ -116,11 +116,11 @@ impl StateReplay<'_> {
     /// The provider's command. Records have no profiles, so a user keeps the one in the state.
     fn provisioning(&self, id: ScimId, change: &RecordedChange) -> Option<ScimCommand> {
         let group = |change| {
-            Some(ScimCommand::GroupPut { id, is_new: self.state.scim_group(id).is_none(), change })
+            Some(ScimCommand::GroupPut { id, is_new: self.state.scim.group(id).is_none(), change })
         };
         match &*change.action {
             "scim_user_put" => {
-                let old = self.state.scim_user(id);
+                let old = self.state.scim.user(id);
                 let empty =
                     || ScimProfile { attributes: "{}".to_owned(), ..ScimProfile::default() };
                 let profile = ScimProfile {
