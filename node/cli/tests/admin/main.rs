@@ -21,6 +21,7 @@ mod commands;
 mod console;
 mod declarative;
 mod destinations;
+mod earlier_clusters;
 mod eviction;
 mod grants;
 mod histories;
