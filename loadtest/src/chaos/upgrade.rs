@@ -165,12 +165,7 @@ fn one_by_one(
             snapshots::exchange(nodes, older)?;
             broken.extend(all_serve(nodes, calls, free));
         }
-        // A cluster of 0.7.0 already has the features that `is_refused` tries.
-        if let Some(old @ [_, ..]) = nodes.get(place + 1..)
-            && before < Some(tollbook_state::command::SERVER_OPTIONS.into())
-        {
-            broken.extend(features::is_refused(node, old));
-        }
+
         if place + 1 < nodes.len() && version(nodes) != before {
             broken.push(format!("the version rose before {} nodes", nodes.len()));
         }

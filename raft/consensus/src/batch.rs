@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_state::codec::encode_batch_of;
 use tollbook_state::command::Command;
-use tollbook_state::{CommandResult, codec};
+use tollbook_state::{CommandResult, Rejection, codec};
 use tollbook_storage::Engine;
 
 use crate::error::CommitError;
@@ -54,6 +54,15 @@ pub(crate) struct CommandQueue {
 #[must_use = "what the command came to is known only to who awaits it"]
 pub struct Committing {
     answer: Result<oneshot::Receiver<Result<CommandResult, CommitError>>, CommitError>,
+}
+
+impl Committing {
+    /// A command that is rejected without being proposed.
+    pub(crate) fn rejected(rejection: Rejection) -> Self {
+        let (answer, answered) = oneshot::channel();
+        drop(answer.send(Ok(CommandResult::Rejected(rejection))));
+        Self { answer: Ok(answered) }
+    }
 }
 
 impl Future for Committing {

@@ -170,9 +170,7 @@ impl PeerNetwork {
                 %error,
                 "a snapshot transfer was interrupted; it will resume on a new connection"
             );
-            // An older peer cannot resume, so every second attempt without progress starts from the
-            // beginning. An attempt that did not reach the peer says nothing about that.
-            again = !again || transfer.moves || matches!(error, LinkError::Unreachable { .. });
+            again = true;
         }
     }
 

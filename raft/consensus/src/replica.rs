@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use tollbook_state::Rejection;
+use tollbook_state::command::MIN_SERVING_VERSION;
 use tollbook_state::command::{Command, Micros};
 use tollbook_state::{ChangedRows, State, Topic};
 
@@ -60,6 +62,14 @@ impl Replica {
 
     /// Like [`Self::commit`], without a copy of the command.
     pub fn commit_owned(&self, command: Command) -> Committing {
+        // Apply skips the whole batch of a command that is too new, with the calls in it.
+        let needed = command.version();
+        if needed > MIN_SERVING_VERSION
+            && let cluster = self.read(State::version)
+            && needed > cluster
+        {
+            return Committing::rejected(Rejection::Version { command: needed, cluster });
+        }
         self.queue.commit(command)
     }
 

@@ -53,7 +53,7 @@ pub enum EngineError {
     #[error("cannot {op} `{}`", path.display())]
     Io { op: &'static str, path: PathBuf, source: io::Error },
 
-    /// The write-ahead log has damage that a power loss cannot explain, such as in synced data.
+    /// The Raft log has damage that a power loss cannot explain, such as in synced data.
     #[error(
         "the Raft log `{}` is damaged at byte {offset}, and acknowledged entries may follow; keep \
          the directory, and see `tollbook backup restore`",

@@ -22,8 +22,6 @@ mod rocks;
 mod scan;
 mod segments;
 #[cfg(feature = "rocksdb")]
-mod wal;
-
 pub use self::engine::{
     Applied, Engine, EntryParts, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey,
     SegmentFrame, SegmentTail, StateView, StateWrite, StateWriter, StoredRow, StoredSegmentInfo,

@@ -3,11 +3,11 @@
 //! The state is a column family that bypasses the write-ahead log. Only explicit flushes happen:
 //! memtables are sized so that `RocksDB` never flushes by itself, because a state that became
 //! durable before its frames would leave a permanent gap in the audit log. The Raft log is stored
-//! in dedicated files or, at older cluster versions, in two more column families that use the
-//! write-ahead log. A flush is atomic across all families.
+//! in dedicated files. Two more column families are from the time when it was not, and one of them
+//! has the format number. A flush is atomic across all families.
 
 mod format_file;
-mod log_rows;
+mod migration;
 mod options;
 mod pending;
 mod state;
@@ -15,10 +15,9 @@ mod state;
 mod tests;
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{Read, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ use crate::blocking::{DiskMutex, wait_for_disk};
 use crate::directory::{Directory, DirectoryParts};
 use crate::engine::{
     Applied, Engine, EntryParts, FrameWriteResult, HeadPosition, MetaKey, SegmentFrame,
-    SegmentTail, StateView, StateWrite, StateWriter, StoredSegmentInfo, check_format,
+    SegmentTail, StateView, StateWrite, StateWriter, StoredSegmentInfo,
 };
 use crate::error::{EngineError, ReceiveSegmentError};
 use crate::incoming::{Incoming, SegmentGap};
@@ -47,14 +46,9 @@ use crate::parts::PartWriters;
 use crate::payload_folder::PayloadFolder;
 use crate::payloads::PayloadStore;
 use crate::segments::Segments;
-use crate::wal::{self, WriteCounter};
 
-use self::log_rows::LogPlace;
 use self::pending::PendingRows;
 use self::state::{RocksStateView, StagedFile};
-
-/// Format of a new directory.
-const FIRST_FORMAT: u32 = 1;
 
 const LOG: &str = "log";
 const META: &str = "meta";
@@ -71,9 +65,6 @@ const ROW: u8 = 1;
 /// Interval between polls of `RocksDB`'s background flushes.
 const FLUSH_CHECK_EVERY: Duration = Duration::from_millis(1);
 
-/// The content of `IN_USE` if every write in the write-ahead log carries a sequence mark.
-const MARKS: &[u8] = b"marks\n";
-
 /// The locations of a node's data.
 #[derive(Clone, Debug)]
 pub struct Paths {
@@ -86,12 +77,8 @@ pub struct Paths {
 /// The production engine.
 pub struct Rocks {
     db: DB,
-    /// The Raft log, after migration to files.
-    files: OnceLock<LogFiles>,
-    /// The index range of the Raft log's rows before the migration, which holds this lock.
-    log: DiskMutex<LogEnds>,
-    /// Held during a write to the write-ahead log, so that sequence numbers ascend.
-    writes: DiskMutex<WriteCounter>,
+    /// The Raft log.
+    files: LogFiles,
     /// Held during a state write, and by a flush while it switches memtables.
     gateway: DiskMutex<FlushState>,
     /// One flush at a time.
@@ -103,11 +90,6 @@ pub struct Rocks {
     payloads: PayloadFolder,
     /// The directory's lock, which the operating system releases however this process ends.
     _in_use: File,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct LogEnds {
-    range: Option<(u64, u64)>,
 }
 
 #[derive(Debug, Default)]
@@ -131,26 +113,15 @@ impl Rocks {
         let path = &paths.database;
         fs::create_dir_all(path)
             .map_err(|source| io_error("create directory", path.clone(), source))?;
-        let (in_use, marked) = lock(path)?;
-        if marked {
-            wal::repair(path)?;
-        }
+        let in_use = lock(path)?;
         let families = FAMILIES.map(|name| ColumnFamilyDescriptor::new(name, options::family()));
         let db = DB::open_cf_descriptors(&options::database()?, path, families)
             .map_err(|source| store("open", source))?;
-        if !marked {
-            // A crash here leaves only this process's write-ahead log, which needs no repair.
-            (&in_use)
-                .write_all(MARKS)
-                .and_then(|()| in_use.sync_all())
-                .map_err(|source| io_error("write", path.join(IN_USE), source))?;
-        }
+        let files = migration::open_log(&db)?;
         let segments = Segments::open(Directory::open(paths.segments.clone())?)?;
         let rocks = Self {
             db,
-            files: OnceLock::new(),
-            log: DiskMutex::new(LogEnds { range: None }),
-            writes: DiskMutex::new(WriteCounter::new()),
+            files,
             gateway: DiskMutex::default(),
             flushing: DiskMutex::new(()),
             staged: Arc::default(),
@@ -160,8 +131,7 @@ impl Rocks {
             _in_use: in_use,
         };
         rocks.remove_staged_files()?;
-        rocks.check_format()?;
-        rocks.open_log()?;
+
         rocks.gateway.lock().applied = rocks.applied()?.map(|applied| applied.index);
         Ok(rocks)
     }
@@ -174,25 +144,8 @@ impl Rocks {
         format_file::check(&paths.database)
     }
 
-    fn check_format(&self) -> Result<(), EngineError> {
-        if let Some(stamp) = self.meta_row(MetaKey::Format)? {
-            return check_format(&stamp);
-        }
-        self.put_meta_row(MetaKey::Format, &FIRST_FORMAT.to_be_bytes())?;
-        self.sync_rows()
-    }
-
     fn family(&self, name: &'static str) -> Arc<BoundColumnFamily<'_>> {
-        self.db.cf_handle(name).expect("all families are opened with the database")
-    }
-
-    /// Writes a batch through the write-ahead log, in order and without a sync. Returns its size.
-    fn write_log(&self, op: &'static str, mut batch: WriteBatch) -> Result<u64, EngineError> {
-        let mut writes = self.writes.lock();
-        batch.put_log_data(writes.next());
-        let bytes = batch.size_in_bytes() as u64;
-        self.db.write(batch).map_err(|source| store(op, source))?;
-        Ok(bytes)
+        family(&self.db, name)
     }
 
     /// Keeps the memtables below the size at which `RocksDB` would flush them itself. The caller
@@ -236,10 +189,8 @@ impl Rocks {
         self.audit_log().sync()?;
         // A node may apply what its peers have committed before its own log is synced.
         self.sync()?;
-        let mut writes = self.writes.lock();
         match self.db.flush_cfs_opt(&families, &options) {
             Ok(()) => {
-                writes.begin_file();
                 gateway.unflushed_bytes = 0;
                 Ok(true)
             }
@@ -314,10 +265,7 @@ impl Drop for Rocks {
 
 impl Engine for Rocks {
     fn append_log(&self, first: u64, entries: &[EntryParts]) -> Result<(), EngineError> {
-        match self.log_place() {
-            LogPlace::Files(files) => files.append(first, entries),
-            LogPlace::Rows(ends) => self.append_rows(ends, first, entries),
-        }
+        self.files.append(first, entries)
     }
 
     fn read_log(
@@ -325,63 +273,45 @@ impl Engine for Rocks {
         range: Range<u64>,
         bytes_limit: usize,
     ) -> Result<Vec<(u64, Bytes)>, EngineError> {
-        match self.files.get() {
-            Some(files) => files.read(range, bytes_limit),
-            None => self.read_rows(range, bytes_limit),
-        }
+        self.files.read(range, bytes_limit)
     }
 
     fn log_range(&self) -> Option<(u64, u64)> {
-        match self.files.get() {
-            Some(files) => files.range(),
-            None => self.log.lock().range,
-        }
+        self.files.range()
     }
 
     fn truncate_log(&self, from: u64) -> Result<(), EngineError> {
-        match self.log_place() {
-            LogPlace::Files(files) => files.truncate(from),
-            LogPlace::Rows(mut ends) => self.truncate_rows(&mut ends, from),
-        }
+        self.files.truncate(from)
     }
 
     fn purge_log(&self, upto: u64, purged: &[u8]) -> Result<(), EngineError> {
-        match self.log_place() {
-            LogPlace::Files(files) => files.purge(upto, purged),
-            LogPlace::Rows(ends) => self.purge_rows(ends, upto, purged),
-        }
+        self.files.purge(upto, purged)
     }
 
     fn rotate_log(&self) -> Result<(), EngineError> {
-        self.files.get().map_or(Ok(()), LogFiles::rotate)
+        self.files.rotate()
     }
 
     /// The format is always stored in the database, because it determines where the Raft log is.
     fn put_meta(&self, key: MetaKey, value: &[u8]) -> Result<(), EngineError> {
         if key == MetaKey::Format {
             return wait_for_disk(|| {
-                format_file::write(self.db.path(), value)?;
-                self.stamp(value)
+                migration::write_format(&self.db, WriteBatch::default(), value)
             });
         }
-        match self.log_place() {
-            LogPlace::Files(files) => files.put_meta(key, value),
-            LogPlace::Rows(_held) => self.put_meta_row(key, value),
-        }
+        self.files.put_meta(key, value)
     }
 
     fn meta(&self, key: MetaKey) -> Result<Option<Vec<u8>>, EngineError> {
-        match self.files.get() {
-            Some(files) if key != MetaKey::Format => Ok(files.meta(key)),
-            Some(_) | None => self.meta_row(key),
+        if key == MetaKey::Format {
+            migration::meta_row(&self.db, key)
+        } else {
+            Ok(self.files.meta(key))
         }
     }
 
     fn sync(&self) -> Result<(), EngineError> {
-        match self.files.get() {
-            Some(files) => files.sync(),
-            None => self.sync_rows(),
-        }
+        self.files.sync()
     }
 
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError> {
@@ -515,27 +445,23 @@ impl Engine for Rocks {
     }
 }
 
+fn family<'d>(db: &'d DB, name: &'static str) -> Arc<BoundColumnFamily<'d>> {
+    db.cf_handle(name).expect("all families are opened with the database")
+}
+
 const IN_USE: &str = "IN_USE";
 
-/// Locks the `IN_USE` file. Also returns whether the previous process marked each write in the
-/// write-ahead log. `RocksDB` has its own lock file, but reports a conflict only as error text.
-fn lock(path: &Path) -> Result<(File, bool), EngineError> {
+/// Locks the `IN_USE` file. `RocksDB` has its own lock file, but reports a conflict only as error
+/// text.
+fn lock(path: &Path) -> Result<File, EngineError> {
     let file = path.join(IN_USE);
-    let mut options = OpenOptions::new();
-    let in_use = options.read(true).write(true).create(true).truncate(false);
-    let in_use = in_use.open(&file);
-    let mut in_use = in_use.map_err(|source| io_error("make", file.clone(), source))?;
+    let in_use = OpenOptions::new().write(true).create(true).truncate(false).open(&file);
+    let in_use = in_use.map_err(|source| io_error("make", file.clone(), source))?;
     match in_use.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => {
-            return Err(EngineError::InUse { path: path.to_path_buf() });
-        }
-        Err(TryLockError::Error(source)) => return Err(io_error("lock", file, source)),
+        Ok(()) => Ok(in_use),
+        Err(TryLockError::WouldBlock) => Err(EngineError::InUse { path: path.to_path_buf() }),
+        Err(TryLockError::Error(source)) => Err(io_error("lock", file, source)),
     }
-    let mut said = Vec::new();
-    let read = in_use.read_to_end(&mut said);
-    read.map_err(|source| io_error("read", file, source))?;
-    Ok((in_use, said == MARKS))
 }
 
 fn row_key(out: &mut Vec<u8>, row: &[u8]) {

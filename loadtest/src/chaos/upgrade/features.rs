@@ -1,5 +1,4 @@
-//! Checks new features during an upgrade: they are rejected while any member runs the old version,
-//! and state that is stored afterwards survives a restart.
+//! Checks that state which is stored after an upgrade survives a restart.
 
 use serde_json::Value;
 
@@ -17,28 +16,12 @@ fn apply(node: &Node) -> Result<String, HarnessError> {
     node.command(&["policy", "apply", "asks", &file.to_string_lossy()])
 }
 
-/// Adds a server with a private CA, which the previous release does not know.
+/// Adds a server with a private CA.
 fn add_server_with_ca(node: &Node) -> Result<String, HarnessError> {
     // Any CA certificate will do, and only that is read from this file.
     let ca = node.dir.join("keys/ca.pem");
     let ca = format!("--server-ca-file={}", ca.display());
     node.command(&["server", "add", "private", "--url=https://127.0.0.1:9/", &ca])
-}
-
-/// Checks that new features are rejected with an error that names each old member.
-pub(super) fn is_refused(new: &Node, old: &[Node]) -> Option<String> {
-    let tried = [
-        ("a private CA", add_server_with_ca(new)),
-        (
-            "a change of a grant's servers",
-            new.command(&["grant", "remove-server", "free", "witness"]),
-        ),
-    ];
-    tried.into_iter().find_map(|(what, result)| {
-        let said = result.err().map(|error| error.to_string()).unwrap_or_default();
-        let unnamed = old.iter().find(|node| !said.contains(&node.name))?;
-        Some(format!("{what} was not refused because of {}: {said}", unnamed.name))
-    })
 }
 
 /// Stores a private CA, a label counter, a role and a pending approval. The old build's grant

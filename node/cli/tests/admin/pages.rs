@@ -108,21 +108,16 @@ fn run_against(
 }
 
 #[test]
-fn a_command_lists_everything_even_if_a_later_page_reaches_an_older_node() {
+fn a_command_sorts_all_pages_and_rejects_an_oversized_one() {
     let fixture = ClusterFixture::of(1, "");
     let item = |name| json!({"name": name, "owner": null, "version": 1, "set": "", "actor": ""});
     let ok = |body: Value| mock::response(200, "", &body.to_string());
-    let whole = move || ok(json!([item("a"), item("b")]));
-    let last_page = ok(json!({"items": [item("a")], "after": null}));
-    for second in [last_page, whole(), problem(400, "TB-ADMIN-QUERY", &Value::Null)] {
-        let respond = move |request: &Message| match request.target().split_once("after=") {
-            Some((_, "")) => ok(json!({"items": [item("b")], "after": "b"})),
-            Some(_) => second.clone(),
-            None => whole(),
-        };
-        let listed = run_against(&fixture, &["credential", "list", "--output", "json"], respond);
-        assert_eq!(names(&stdout(&listed).parse().unwrap(), "/name"), ["a", "b"]);
-    }
+    let respond = move |request: &Message| match request.target().split_once("after=") {
+        Some((_, "")) => ok(json!({"items": [item("b")], "after": "b"})),
+        _ => ok(json!({"items": [item("a")], "after": null})),
+    };
+    let listed = run_against(&fixture, &["credential", "list", "--output", "json"], respond);
+    assert_eq!(names(&stdout(&listed).parse().unwrap(), "/name"), ["a", "b"]);
     let too_large = |_: &Message| mock::response(200, "", &" ".repeat(65 << 20));
     assert_refused(&run_against(&fixture, &["grant", "list"], too_large), 1, "TB-CLIENT-TOO-LARGE");
 }

@@ -15,8 +15,8 @@ use tollbook_mcp::{Message, ToolCall};
 use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::command::{
-    CallId, CaptureLevel, Captured, Ciphertext, EVIDENCE, GrantId, NotCaptured, PAYLOADS,
-    PlaintextArgument, RELEASE_2_0, TeamCapture,
+    CallId, CaptureLevel, Captured, Ciphertext, GrantId, NotCaptured, PlaintextArgument,
+    RELEASE_2_0, TeamCapture,
 };
 use tollbook_state::{State, StoredDayKey};
 
@@ -166,7 +166,7 @@ impl Committers {
         let found = self.replica.read(|state| {
             let plan = self.plan(state, grant, wanted);
             let commits = wanted.commits || plan.level > CaptureLevel::None;
-            (commits && state.version() >= EVIDENCE).then(|| {
+            commits.then(|| {
                 (plan, state.day_keys.get(&grant, day), state.credentials.payload_generation())
             })
         });
@@ -225,9 +225,8 @@ impl Committers {
             CaptureLevel::Arguments | CaptureLevel::All => state.allowed_capture_under(&grant),
         };
         rule.omits &= allowed > TeamCapture::Cluster;
-        let is_known = state.version() >= PAYLOADS;
+
         let level = match rule.capture {
-            _ if !is_known => CaptureLevel::None,
             Some(Capture::None) => CaptureLevel::None,
             Some(Capture::Arguments) => CaptureLevel::Arguments,
             Some(Capture::All) => CaptureLevel::All,
@@ -242,7 +241,7 @@ impl Committers {
             Some(Capture::All) => CaptureLevel::All,
             Some(Capture::None) | None => level,
         };
-        let is_left_off = is_known && rule.capture.is_none() && level == CaptureLevel::None;
+        let is_left_off = rule.capture.is_none() && level == CaptureLevel::None;
         let is_for_replay = is_left_off && wanted.commits && self.captures_for_replay;
         CapturePlan {
             level: if is_for_replay { CaptureLevel::Arguments } else { level },

@@ -6,7 +6,7 @@
 
 use tollbook_audit::commitment::commit as keyed_hash;
 use tollbook_raft::Replica;
-use tollbook_state::command::{Command, DayKey, GrantId, SEALED_DAY_KEYS, SealedDayKey};
+use tollbook_state::command::{Command, DayKey, GrantId, SealedDayKey};
 use tollbook_state::{Bound, CommandResult, State, StoredDayKey};
 
 use crate::answer::refusal::Refusal;
@@ -103,12 +103,12 @@ async fn create(replica: &Replica, grant: GrantId, day: u32) -> Result<(), Refus
 /// be plaintext and there is no room for it.
 fn new_key(state: &State, grant: GrantId, day: u32, bytes: [u8; 32]) -> Option<Command> {
     match state.credentials.payload_generation() {
-        Some(generation) if state.version() >= SEALED_DAY_KEYS => Some(Command::SealedKeysPut {
+        Some(generation) => Some(Command::SealedKeysPut {
             grant,
             keys: vec![(day, SealedDayKey { generation, bytes })],
             replaces: false,
         }),
-        Some(_) | None => {
+        None => {
             let key = DayKey(bytes);
             let has_room = !state.is_full(Bound::DayKeys);
             has_room.then_some(Command::DayKeyPut { grant, day, key })

@@ -342,7 +342,7 @@ fn seal(
     let grant = exchange.grant;
     let protocol = exchange::negotiated(answer);
     gateway.sessions.handshakes.note(grant.holder(), answer);
-    let hello = if protocol.is_some() { gateway.sealable(hello) } else { None };
+    let hello = if protocol.is_some() { hello } else { None };
     if head.session.is_none() && hello.is_none() {
         return Ok(head.reply);
     }

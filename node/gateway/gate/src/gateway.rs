@@ -15,7 +15,7 @@ use tollbook_base::clock::{Clock, Moment};
 use tollbook_export::metrics::{Scrape, table};
 use tollbook_export::traces::TraceQueue;
 use tollbook_raft::{Members, Replica};
-use tollbook_state::command::{CLIENT_VIEWS, Command};
+use tollbook_state::command::Command;
 use tollbook_state::limits::CONNECTION_REPORTS;
 use tollbook_state::{ApprovalRequest, State};
 use tollbook_upstream::routes::Servers;
@@ -37,7 +37,6 @@ use crate::readers::Readers;
 use crate::record::ledger::{AdmissionError, Admitted, Ledger};
 use crate::sender::SenderFault;
 use crate::sessions::Sessions;
-use crate::sessions::hello::ClientHello;
 use crate::signing::RequestSigner;
 
 /// The most concurrent responses from the gateway to servers' requests.
@@ -350,12 +349,6 @@ impl Gateway {
     ) -> Result<SemaphorePermit<'_>, Refusal> {
         let turn = self.places.capacity.turn(grant.party, || by.left(self.clock.moment())).await;
         turn.ok_or(Refusal::PastAdmit)
-    }
-
-    /// The client's statement for a new session ID, if every node can read such an ID.
-    pub(crate) fn sealable<'h>(&self, hello: Option<&'h ClientHello>) -> Option<&'h ClientHello> {
-        let hello = hello?;
-        (self.replica.read(State::version) >= CLIENT_VIEWS).then_some(hello)
     }
 
     /// The number of in-flight calls.

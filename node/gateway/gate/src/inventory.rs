@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tollbook_mcp::list::ListEntry;
 use tollbook_state::command::{
     Account, Definition, GrantId, ListCaller, ListScope, Listing, RELEASE_2_0, ServerId,
-    TOOL_CONTROL, TOOL_VARIANTS, ToolCommand, is_text_name,
+    ToolCommand, is_text_name,
 };
 use tollbook_state::{CommandResult, State, ToolState, limits};
 use tollbook_upstream::routes::Route;
@@ -87,7 +87,7 @@ impl<'t> Difference<'t> {
             && gone.is_empty()
             && !state.tools.inventory(server).is_in_first_list(state.now())
             && !scope.is_some_and(|scope| state.is_first_list(server, scope));
-        (!is_same && state.version() >= TOOL_CONTROL).then(|| Self {
+        (!is_same).then(|| Self {
             listing: Listing {
                 server,
                 tools: Vec::new(),
@@ -120,9 +120,7 @@ impl<'t> Difference<'t> {
 /// and otherwise the grant.
 fn caller(state: &State, server: ServerId, grant: GrantId) -> Option<ListCaller> {
     let grant = state.grants.get(&grant)?;
-    if state.version() < TOOL_VARIANTS {
-        return None;
-    }
+
     let gets_headers = !state.servers.get(&server)?.upstream.passed().is_empty();
     let is_personal = is_personal(state, server);
     Some(ListCaller {
@@ -187,9 +185,7 @@ pub(crate) async fn compare(
         let entries = page.iter().map(|tool| (tool.name.clone(), entry(state, server, tool)));
         ComparedList {
             entries: entries.collect(),
-            needs_survey: has_changed
-                && state.version() >= TOOL_VARIANTS
-                && page.iter().any(is_changed),
+            needs_survey: has_changed && page.iter().any(is_changed),
             tools: page,
         }
     }))

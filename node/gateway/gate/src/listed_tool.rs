@@ -2,7 +2,7 @@
 
 use tollbook_policy::ToolDefinition;
 use tollbook_state::State;
-use tollbook_state::command::{CLIENT_VIEWS, Definition, OnChange, ServerId, ToolHashes};
+use tollbook_state::command::{Definition, OnChange, ServerId, ToolHashes};
 
 #[derive(Clone, Debug)]
 pub struct ListedTool {
@@ -40,7 +40,7 @@ impl ListedTool {
             |all: &ToolHashes| all.get(&self.name).is_some_and(|it| it.contains(&self.base_hash));
         let is_pinned = state.tools.pinned_hashes(server).is_some_and(is_pinned)
             && stored().all(|one| one.hash != self.base_hash);
-        if is_pinned || state.version() < CLIENT_VIEWS {
+        if is_pinned {
             self.hash = self.base_hash;
         }
         let mut accepted = tool.into_iter().flat_map(|tool| state.tools.accepted_of(tool));

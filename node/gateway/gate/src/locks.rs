@@ -5,7 +5,6 @@ use smol_str::SmolStr;
 use tokio::sync::watch;
 
 use tollbook_raft::Replica;
-use tollbook_state::State;
 use tollbook_state::command::{GrantId, ServerId};
 
 use crate::call::Call;

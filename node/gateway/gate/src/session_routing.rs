@@ -32,8 +32,7 @@ use uuid::Uuid;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::{Era, Message, Version};
 use tollbook_raft::{Channel, NodeId, PeerRequestHandler};
-use tollbook_state::State;
-use tollbook_state::command::{CLIENT_VIEWS, GrantId, Handle, ServerId};
+use tollbook_state::command::{GrantId, Handle, ServerId};
 use tollbook_upstream::headers::{LAST_EVENT_ID, PROTOCOL_VERSION, is_event_stream};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -155,9 +154,6 @@ fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<Routing
     let session = inbound.header(&SESSION_ID)?;
     let session = gateway.sessions.key.open(session, grant.id, grant.server)?;
     if let Some(owner) = session.owner {
-        if gateway.replica.read(State::version) < CLIENT_VIEWS {
-            return (owner != gateway.sessions.node).then_some(RoutingTarget::Owner(owner));
-        }
         let key = RequestKey::new(grant.id, &session, "");
         return gateway
             .sessions
@@ -404,14 +400,10 @@ async fn send_to_node(
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, Refusal> {
     let channel = gateway.members.connect(owner.into(), OWNER_CONNECTED_WITHIN).await;
-    // Once all nodes can take over a session, the client need not initialize again.
+    // Any node can take over the session, so the client need not initialize again.
     let channel = channel.map_err(|error| {
         tracing::info!(%error, "the node that owns a session is not responding");
-        if gateway.replica.read(State::version) < CLIENT_VIEWS {
-            Refusal::SessionUnknown
-        } else {
-            Refusal::Draining
-        }
+        Refusal::Draining
     })?;
     // From here on the request may have arrived.
     let lost = |error: hyper::Error| {

@@ -10,7 +10,6 @@ use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
 use tollbook_raft::Replica;
-use tollbook_state::command::SENDERS;
 use tollbook_state::{Credential, Micros, State};
 use tollbook_upstream::jws::JwsKey;
 
@@ -88,7 +87,7 @@ impl RequestSigner {
     pub(crate) async fn active(&self) -> Option<Arc<JwsKey>> {
         let find = || self.schedule().into_iter().find(|key| key.phase == KeyPhase::Active);
         let mut key = find();
-        if key.is_none() && self.replica.read(State::version) >= SENDERS {
+        if key.is_none() {
             self.store.create_first().await;
             key = find();
         }

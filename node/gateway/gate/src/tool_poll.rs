@@ -21,7 +21,7 @@ use tollbook_mcp::methods::TOOLS_LIST;
 use tollbook_mcp::{
     ClientCapabilities, Era, FollowedCursors, Id, Message, Version, Wire, schema_fault,
 };
-use tollbook_state::command::{GrantId, ServerId, TOOL_CONTROL};
+use tollbook_state::command::{GrantId, ServerId};
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::stdio::SessionGuard;
@@ -118,11 +118,7 @@ pub fn survey(
 
 async fn poll_shared_list(gateway: &Arc<Gateway>, server: ServerId) -> Result<bool, &'static str> {
     let grant = gateway.replica.read(|state| {
-        if state.version() >= TOOL_CONTROL && !inventory::is_personal(state, server) {
-            grants::own(state, server)
-        } else {
-            None
-        }
+        if inventory::is_personal(state, server) { None } else { grants::own(state, server) }
     });
     let grant = grant.filter(|grant| !grant.is_locked(&gateway.replica, None));
     let Some(grant) = grant else { return Ok(false) };

@@ -13,7 +13,6 @@ use tollbook_base::times;
 use tollbook_control::audit_log::checkpoint;
 use tollbook_control::log_key::{self, KeyReplacement};
 use tollbook_control::log_key_store::{self, LogKeyError};
-use tollbook_state::command::CUSTODY;
 use tollbook_state::command::Permission::{Administer, Read};
 
 use crate::AdminContext;
@@ -66,7 +65,6 @@ async fn rotate(
     Extension(admin): Extension<Actor>,
     JsonBody(asked): JsonBody<LogKeyRotationRequest>,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, CUSTODY)?;
     respond::catch_up(&context).await?;
     let current = context.replica.read(log_key_store::current);
     let is_in_plugin = current.is_some_and(|current| current.plugin_key.is_some());
@@ -103,7 +101,6 @@ async fn rotate_token(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, CUSTODY)?;
     let node = &context.identity.config.node;
     let dir = &context.identity.dir;
     let what = format!("replace the admin token of node {}", node.id);

@@ -10,9 +10,7 @@ use parking_lot::Mutex;
 
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::sessions::handshakes::HandshakeEvent;
-use tollbook_state::command::{
-    Command, ObservedSoftware, ResolvedPackage, SANDBOX, SoftwareReport,
-};
+use tollbook_state::command::{Command, ObservedSoftware, ResolvedPackage, SoftwareReport};
 use tollbook_upstream::stdio::ProcessOwner;
 
 /// The most packages that are read and hashed at once.
@@ -61,8 +59,7 @@ impl SoftwareWatcher {
         };
         let owner = *owner;
         let (command, is_granted) = self.gateway.replica.read(|state| {
-            let server =
-                if state.version() >= SANDBOX { state.servers.get(&owner.server) } else { None };
+            let server = state.servers.get(&owner.server);
             let stdio = server.and_then(|server| server.upstream.stdio());
             let command = stdio.map(|stdio| stdio.command.to_vec());
             (command, state.grants.get(&owner.grant).is_some())

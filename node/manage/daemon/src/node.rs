@@ -172,6 +172,8 @@ impl ServingNode {
         let session_key = SessionKey::new(&*dir.session_key()?);
         let signed = dir.newest_note()?;
         let identity = Arc::new(identity(dir, config, quic, start.clock)?);
+        // Peers reject an expired certificate, and this start needs them.
+        membership::renew_certificate_if_due(&identity);
         let (cluster, vault) = open_cluster(&identity.dir, options, &identity.config.seal).await?;
         let own_ports = [data_at, admin_at].iter().chain(&sso_at).map(SocketAddr::port).collect();
 
@@ -190,6 +192,11 @@ impl ServingNode {
         node.gateway.health.set_sealed(node.identity.config.seal.plugin.is_some());
         background.spawn(service.run(admin));
         node.begin(&start, started, &background).await?;
+        node.keep_membership(&background);
+        if !watchers::reach_serving_version(&node.gateway, || node.tell_where(admin_at)).await? {
+            node.end().await;
+            return Err(NodeError::Begin { reason: "the node stopped".to_owned() });
+        }
         // A seal plugin can take seconds, and the first call may need a credential.
         tokio::join!(
             vault::unseal(&node.vault, &node.gateway),
@@ -198,8 +205,7 @@ impl ServingNode {
         take_calls(&node.gateway, listeners, &node.cluster, &start, &background, &threads)?;
         node.gateway.health.set_starting(false);
         let capture = CaptureSetup::new(&node.vault, &node.gateway, &node.identity.config);
-        node.look_after(&stamps, &background);
-        watchers::raise_version(&node.gateway).await;
+        node.start_background_tasks(&stamps, &background);
         capture.begin().await;
         background.spawn(capture.watch());
         background.spawn(migrate::watch(Arc::clone(&node.vault), Arc::clone(&node.gateway)));
@@ -385,8 +391,7 @@ impl Node {
     }
 
     /// Spawns the background tasks, which run until the node stops.
-    fn look_after(&self, stamps: &Arc<Timestamper>, background: &TaskTracker) {
-        let stopping = || self.gateway.health.stopping.clone();
+    fn start_background_tasks(&self, stamps: &Arc<Timestamper>, background: &TaskTracker) {
         let gateway = || Arc::clone(&self.gateway);
         let audit_log = || Arc::clone(&self.audit_log);
         let identity = || Arc::clone(&self.identity);
@@ -419,10 +424,17 @@ impl Node {
         background.spawn(watchers::watch_members(Arc::clone(&self.probe)));
         background.spawn(ca_rotation::finish_interrupted(Arc::clone(&self.probe)));
         background.spawn(Arc::clone(&self.reloader).watch_certificate());
+        background
+            .spawn(membership::renew_certificate(identity(), self.gateway.health.stopping.clone()));
+    }
+
+    /// Starts the tasks that keep this node a member, which it must be to take part in an upgrade.
+    fn keep_membership(&self, background: &TaskTracker) {
+        let stopping = || self.gateway.health.stopping.clone();
+        let identity = || Arc::clone(&self.identity);
         let members = self.cluster.members().clone();
         background.spawn(membership::promote_self(identity(), members.clone(), stopping()));
         background.spawn(membership::keep_address(identity(), members, stopping()));
-        background.spawn(membership::renew_certificate(identity(), stopping()));
     }
 
     /// Stops signing and consensus, and closes the storage.

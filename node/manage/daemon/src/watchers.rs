@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use tollbook_base::clock::Timestamper;
 use tollbook_control::cluster::status::NodeStatusProbe;
+use tollbook_control::dir::DirError;
 use tollbook_control::identity::Identity;
 use tollbook_gate::gateway::Gateway;
 use tollbook_raft::{Member, NodeId};
-use tollbook_state::CommandResult;
+use tollbook_state::command::MIN_SERVING_VERSION;
 use tollbook_state::command::{Command, Micros};
+use tollbook_state::{CommandResult, State};
 
 /// The polling interval of each watcher.
 const WATCHER_CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -95,6 +97,42 @@ pub(crate) async fn settle(gateway: Arc<Gateway>) {
     }
 }
 
+/// How often a node that cannot serve yet tries to raise the cluster version.
+const RAISE_EVERY: Duration = Duration::from_millis(100);
+/// It names the members that it waits for after so many attempts.
+const WAIT_LOGGED_EVERY: u32 = 30;
+
+/// Raises the cluster version if it can, and waits until that is one at which nodes serve. Returns
+/// false if the node stops first. `announce` runs before a wait, so that commands find the node.
+pub(crate) async fn reach_serving_version(
+    gateway: &Gateway,
+    announce: impl Fn() -> Result<(), DirError>,
+) -> Result<bool, DirError> {
+    let mut attempts: u32 = 0;
+    loop {
+        raise_version(gateway).await;
+        let version = gateway.replica.read(State::version);
+        if version >= MIN_SERVING_VERSION {
+            return Ok(true);
+        }
+        attempts = attempts.wrapping_add(1);
+        if attempts.is_multiple_of(WAIT_LOGGED_EVERY) {
+            announce()?;
+            let old =
+                gateway.replica.read(|state| state.cluster.members_below(MIN_SERVING_VERSION));
+            tracing::warn!(
+                version,
+                members = old.join(", "),
+                "the cluster's version is too old to serve; start every member with this release, \
+                 or remove those that are lost with `tollbook cluster remove`"
+            );
+        }
+        if gateway.health.stops_within(RAISE_EVERY).await {
+            return Ok(false);
+        }
+    }
+}
+
 /// Raises the cluster version once all members support a newer one.
 pub(crate) async fn watch_cluster_version(gateway: Arc<Gateway>) {
     loop {
@@ -106,7 +144,7 @@ pub(crate) async fn watch_cluster_version(gateway: Arc<Gateway>) {
 }
 
 /// On the leader, raises the cluster version to the highest that every member supports.
-pub(crate) async fn raise_version(gateway: &Gateway) {
+async fn raise_version(gateway: &Gateway) {
     let Some(version) = spoken_by_all(gateway) else {
         return;
     };

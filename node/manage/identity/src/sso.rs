@@ -37,8 +37,7 @@ use tollbook_control::cluster::status::NodeStatusProbe;
 use tollbook_control::config::is_name;
 use tollbook_gate::inbound::is_aggregate_path;
 use tollbook_gate::listen::{ALL_SERVERS, Routes};
-use tollbook_state::State;
-use tollbook_state::command::{IssuerSettings, IssuerUse, SENDERS};
+use tollbook_state::command::{IssuerSettings, IssuerUse};
 use tollbook_tokens::client_token::ClientTokenKey;
 
 use self::builtin_clients::LOGIN_CODE;
@@ -284,8 +283,7 @@ impl AuthorizationServer {
     /// Whether a new sign-in can be bound to a key.
     fn offers_dpop(&self) -> bool {
         let sso = &self.broker.sso;
-        let version = self.broker.store.replica.read(State::version);
-        (sso.dpop || sso.require_dpop) && version >= SENDERS
+        sso.dpop || sso.require_dpop
     }
 
     /// Adds what RFC 9449 and RFC 9728 say about proofs of possession to a metadata document.

@@ -211,7 +211,7 @@ fn fetch(
         .map_err(BackupError::from)?;
     tell("verifying the backup");
     let first = parts.segments.first().copied().unwrap_or(0);
-    write_tiles(root, &parts, Some(&file.state), end)?;
+    write_tiles(root, &parts, end)?;
     let mut backup = check(root, file, None, earlier)?;
     if backup.state.log.payload_file().is_some() || backup.report.payload_references > 0 {
         backup.report.payloads = Some(payloads::update(client, root, end, &mut tell)?);
@@ -300,18 +300,9 @@ fn copy_segments(
 
 /// Writes the Merkle tree tiles, so that the next backup need not read all records to rebuild the
 /// tree.
-fn write_tiles(
-    root: &Path,
-    parts: &BackupParts,
-    state: Option<&State>,
-    end: u64,
-) -> Result<(), BackupError> {
+fn write_tiles(root: &Path, parts: &BackupParts, end: u64) -> Result<(), BackupError> {
     let first = parts.segments.first().copied().unwrap_or(0);
-    let of_state = state.and_then(|state| state.log.pruned());
-    let of_state = of_state.filter(|pruned| pruned.before == first);
     let edge = parts.edge.as_ref();
-    // An older node does not send the tree's edge with the segment list.
-    let edge = edge.or_else(|| of_state.map(|pruned| &pruned.edge));
     let open = || {
         let held = segments(root)?.first().copied();
         match edge {

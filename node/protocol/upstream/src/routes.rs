@@ -186,17 +186,6 @@ impl Route {
         let exchanged = self.references().filter(|one| matches!(one, Reference::Exchange(_)));
         exchanged.map(Reference::name)
     }
-
-    /// Whether versions that predate the credential store can read this definition.
-    pub fn is_old(&self) -> bool {
-        let (fixed, environment) = match self {
-            Self::Http { fixed, .. } | Self::Events(Events { fixed, .. }) => (&**fixed, &[][..]),
-            Self::Stdio(stdio) => (&[][..], stdio.environment()),
-        };
-        self.target().is_none_or(|target| target.references().is_empty())
-            && fixed.iter().all(|header| header.value().is_old())
-            && environment.iter().all(|(_, value)| value.is_old())
-    }
 }
 
 fn client_certificate(

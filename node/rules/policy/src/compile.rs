@@ -48,6 +48,7 @@ pub struct Policy {
     source: Option<Box<str>>,
     pub(crate) needs: PolicyNeeds,
     language: LanguageVersion,
+    pub(crate) has_parsed_conditions: bool,
     pub(crate) time_zone: Option<TimeZone>,
 }
 
@@ -255,12 +256,6 @@ impl Policy {
         rules.any(|rule| rule.required || rule.capture > Some(Capture::None))
     }
 
-    /// Whether it has `capture` or `required`, which earlier releases cannot load.
-    pub fn uses_capture_fields(&self) -> bool {
-        let mut all = self.audit.all_fields();
-        all.any(|fields| fields.capture.is_some() || fields.required.is_some())
-    }
-
     /// The paths, as written, of arguments whose values may be recorded in plaintext.
     pub fn audit_clear(&self) -> impl Iterator<Item = &str> {
         self.audit.clear.iter().map(|path| &*path.text)
@@ -398,6 +393,7 @@ pub(crate) fn compile(
         approver_lists,
         controls_tools,
         language,
+        has_parsed_conditions,
         time_zone,
     } = document;
     hide.sort_unstable_by(|one, two| by_length(one, two));
@@ -423,6 +419,7 @@ pub(crate) fn compile(
         default,
         source: controls_tools.then(|| text.into()),
         language,
+        has_parsed_conditions,
         time_zone,
         approver_lists,
         needs: PolicyNeeds {

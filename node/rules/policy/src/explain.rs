@@ -13,7 +13,7 @@ use crate::inputs::CallInputs;
 use crate::json::Value;
 use crate::limits::MARKS_PER_CALL;
 use crate::limits::{PARSED_BYTES, PARSED_VALUES};
-use crate::model::{Condition, LanguageVersion};
+use crate::model::Condition;
 use crate::parsed::ParsedTest;
 use crate::path::{Found, Path, PathStep, read};
 use crate::path::{PathEnd, for_each};
@@ -176,7 +176,7 @@ impl Policy {
     }
 
     pub(crate) fn has_objections(&self) -> bool {
-        self.language() >= LanguageVersion::ParsedConditions
+        self.has_parsed_conditions
     }
 
     pub(crate) fn objection(

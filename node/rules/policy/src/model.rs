@@ -29,31 +29,10 @@ pub enum DefaultAction {
     Deny,
 }
 
-/// A version of the policy language. Each is a superset of the earlier ones.
+/// The oldest release that can load a policy, of those that can serve in one cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LanguageVersion {
-    /// The language of release 0.2.
     #[default]
-    Initial,
-    /// The detector `secrets_v2`, and `approvers` in place of `people`.
-    SecretsV2,
-    /// The operator `integer`.
-    Integer,
-    /// `auto_lock` and `audit.denied_bytes_per_day`.
-    Locks,
-    /// Known values, owner confirmation, waiting calls, `each`, `wrap`, `not_url_in`,
-    /// `not_path_in`, and limits that ask or that count decimals or bytes.
-    KnownValues,
-    /// `sql`, `shell` and their negations.
-    ParsedConditions,
-    /// `time_zone`, `value_from`, and paths that begin with `user` or `time`.
-    Inputs,
-    /// The language of release 1.1.0: `<modifies-cwd>` in a `shell` condition, `approved_by`,
-    /// confirmation in the client, `omit`, `generated`, `as`, `sum`, marks, external checks, and
-    /// the detectors `cards` and `ibans`.
-    Release1_1,
-    /// The `conditions` of a limit, the detectors `cards_v2` and `ibans_v2`, and in a shell
-    /// condition `flags`, the values of flags, `<subcommands>` and patterns that are SQL rules.
     Release1_2,
     /// The detector `redactions`, `keep_links_of`, and `audit.large_bytes_per_day`.
     Release2_0,
@@ -70,9 +49,11 @@ pub(crate) struct Document {
     pub(crate) auto_locks: Vec<AutoLock>,
     pub(crate) sets: Vec<SetDefinition>,
     pub(crate) approver_lists: Vec<ApproverList>,
-    /// Whether the policy uses a tool control field, which older nodes cannot load.
+    /// Whether the policy uses a tool control field.
     pub(crate) controls_tools: bool,
     pub(crate) language: LanguageVersion,
+    /// Whether any rule has `sql` or `shell`.
+    pub(crate) has_parsed_conditions: bool,
     pub(crate) time_zone: Option<TimeZone>,
 }
 

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::teams::AppliedStack;
 use super::{
-    AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, Command, DecisionInputs,
-    EVIDENCE, GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom,
-    IssuerProof, KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, Outcome, PAYLOADS, RELEASE_1_1,
-    RELEASE_1_2, RELEASE_2_0, RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling,
-    SignedIn, Status, TOOL_CONTROL, VAULT, ValueUse,
+    AdmissionControls, AutoLockRule, CLIENT_VIEWS, CallId, Captured, DecisionInputs,
+    GARBAGE_COLLECTION, Handle, HookDetails, IDENTITY, InspectionSummary, IntentFrom, IssuerProof,
+    KNOWN_VALUES, LOCKS, NamedApprovers, OAUTH, PAYLOADS, RELEASE_1_1, RELEASE_1_2, RELEASE_2_0,
+    RuleOptions, SENDERS, SHADOWS, SenderEvidence, ShadowRuling, SignedIn, Status, TOOL_CONTROL,
+    VAULT, ValueUse,
 };
 use super::{CheckReport, RuleFacts};
 
@@ -269,51 +269,5 @@ impl OutcomeParts {
             }
         }
         parts
-    }
-}
-
-impl Command {
-    /// The command for an intent in a cluster of this version. A field that the cluster does not
-    /// know is never dropped: the cluster rejects the command.
-    #[must_use]
-    pub fn intent(version: u16, asked: IntentFrom, fields: Vec<IntentField>) -> Self {
-        if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
-            return Self::IntentWith(asked, fields);
-        }
-        let IntentParts { asked, under, controls, .. } = IntentParts::new(asked, fields);
-        match under {
-            _ if !controls.is_empty() => Self::IntentControlled(asked, under, controls),
-            Some(under) => Self::IntentSignedIn(asked, under),
-            None if version >= GARBAGE_COLLECTION => Self::IntentFrom(asked),
-            None if version >= EVIDENCE && !asked.clear.is_empty() => {
-                Self::IntentClear { intent: asked.intent, clear: asked.clear }
-            }
-            None => Self::Intent(asked.intent),
-        }
-    }
-
-    /// The command for an outcome in a cluster of this version. A cause and a request for input are
-    /// dropped where the cluster cannot record them.
-    #[must_use]
-    pub fn outcome(version: u16, outcome: Outcome, fields: Vec<OutcomeField>) -> Self {
-        if version >= PAYLOADS || fields.iter().any(|field| field.version() >= PAYLOADS) {
-            return Self::OutcomeWith(outcome, fields);
-        }
-        let OutcomeParts { cause, asks, credentials, inspected, .. } = OutcomeParts::new(fields);
-        match (inspected, asks, cause) {
-            (Some(inspected), asks, cause) => {
-                Self::OutcomeInspected { outcome, cause, asks, credentials, inspected }
-            }
-            (None, asks, cause) if !credentials.is_empty() => {
-                Self::OutcomeSent { outcome, cause, asks, credentials }
-            }
-            (None, Some(asks), _) if version >= GARBAGE_COLLECTION => {
-                Self::OutcomeAsks { outcome, asks }
-            }
-            (None, None, Some(cause)) if version >= GARBAGE_COLLECTION => {
-                Self::OutcomeCause { outcome, cause }
-            }
-            (None, ..) => Self::Outcome(outcome),
-        }
     }
 }

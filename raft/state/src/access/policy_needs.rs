@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use tollbook_audit::text_files::without_mark;
+
 use crate::command::{CaptureLevel, TeamCapture};
 
 /// The default of `audit.denied_bytes_per_day`.
@@ -10,7 +12,7 @@ const DENIED_BYTES_PER_DAY: f64 = 1_073_741_824.0;
 
 /// Only valid policies are stored.
 fn parsed(text: &str) -> Value {
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default()
+    serde_json::from_str(without_mark(text)).unwrap_or_default()
 }
 
 fn values_of<'v>(object: &'v Value, field: &str) -> impl Iterator<Item = &'v Value> + use<'v> {

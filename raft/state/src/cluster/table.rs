@@ -82,6 +82,14 @@ impl ClusterTables {
         self.row.version
     }
 
+    /// The names of the members whose last start was with a release that lacks this version.
+    #[must_use]
+    pub fn members_below(&self, version: u16) -> Vec<String> {
+        let speaks = |node| self.starts.get(&node).map_or(0, |start| start.speaks);
+        let old = self.row.members.nodes.iter().filter(|member| speaks(member.node) < version);
+        old.map(|member| member.name.clone()).collect()
+    }
+
     /// What a team's view has.
     pub(crate) fn without_key_changes(&self) -> Self {
         Self { key_changes: DefaultRow::default(), ..self.clone() }

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use tollbook_audit::actions::AdminAction;
+use tollbook_audit::text_files::without_mark;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -72,7 +73,7 @@ impl PolicyTable {
     /// The names of the marks that a policy declares.
     #[must_use]
     pub fn declared_marks(&self, name: &str) -> Vec<String> {
-        let text = self.get(name).map_or("", |it| it.text.trim_start_matches('\u{feff}'));
+        let text = self.get(name).map_or("", |it| without_mark(&it.text));
         let declared: DeclaredMarks = serde_json::from_str(text).unwrap_or_default();
         declared.marks.into_keys().collect()
     }

@@ -10,8 +10,7 @@ use tollbook_audit::record::PayloadRef;
 use tollbook_state::codec::encode_batch;
 use tollbook_state::command::{
     AdmissionControls, Batch, CaptureLevel, CaptureSetting, Captured, Cause, Ciphertext, Command,
-    Element, GARBAGE_COLLECTION, Handle, InspectionSummary, IntentField, NotCaptured, OutcomeField,
-    PAYLOADS, Status,
+    Element, Handle, InspectionSummary, IntentField, NotCaptured, OutcomeField, PAYLOADS, Status,
 };
 use tollbook_state::{CommandResult, GATEWAY_ACTOR, PayloadWrite, Rejection};
 
@@ -135,34 +134,9 @@ fn a_missing_payload_is_named_and_an_oversized_one_is_rejected() {
 }
 
 #[test]
-fn an_older_cluster_gets_the_same_outcome_by_its_own_variants() {
-    for chosen in 0..16 {
-        let [old, new] = [PAYLOADS - 1, PAYLOADS].map(|version| {
-            let fields = (0..).zip(outcome_fields());
-            let fields = fields.filter(|(bit, _)| chosen >> bit & 1 == 1);
-            let fields = fields.map(|(_, field)| field).collect();
-            let command = Command::outcome(version, ended(call(1), Status::Ok), fields);
-            assert_eq!(command.version() == PAYLOADS, version == PAYLOADS);
-            let mut world = World::of_version(PAYLOADS);
-            world.admit(1, vec![]);
-            world.one(command);
-            (world.last(), world.rows)
-        });
-        // No older variant has exactly a cause and a request for input.
-        assert_eq!(old == new, chosen != 0b11, "{chosen:b}");
-    }
-}
-
-#[test]
 fn an_older_cluster_rejects_a_payload_instead_of_dropping_it() {
-    let one = || intent(vec![allow(1, vec![])]);
-    assert_eq!(Command::intent(1, one().into(), vec![]), Command::Intent(one()));
-    assert_eq!(
-        Command::intent(GARBAGE_COLLECTION, one().into(), vec![]).version(),
-        GARBAGE_COLLECTION
-    );
     let fields = vec![IntentField::Payload(call(1), stored(b"x"))];
-    let command = Command::intent(PAYLOADS - 1, one().into(), fields);
+    let command = Command::IntentWith(intent(vec![allow(1, vec![])]).into(), fields);
     let result = World::of_version(PAYLOADS - 1).one(command);
     assert!(matches!(result, CommandResult::Rejected(Rejection::Version { .. })));
 }

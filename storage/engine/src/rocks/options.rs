@@ -24,7 +24,7 @@ pub(super) fn database() -> Result<Options, EngineError> {
     let mut options = options.map_err(|source| store("open", source))?;
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // A truncated last record is an ordinary crash, and other torn tails are cut before opening.
+    // Only earlier releases have used the write-ahead log. A truncated last record is a crash.
     // Earlier damage is an error: the default mode would silently drop every acknowledged entry
     // after it.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);

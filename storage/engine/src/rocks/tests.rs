@@ -9,9 +9,6 @@ use tempfile::TempDir;
 use super::*;
 use crate::engine::LOG_IN_FILES;
 
-const BLOCK: usize = 32 << 10;
-const SECTOR: usize = 512;
-
 fn paths(directory: &Path) -> Paths {
     Paths { database: directory.join("db"), segments: directory.join("log/seg") }
 }
@@ -36,67 +33,37 @@ fn held(rocks: &Rocks) -> Vec<u64> {
     rows.into_iter().map(|(index, _)| index).collect()
 }
 
-/// A table file ends with entry 4, and the purge ends before, at and after that entry.
-#[test]
-fn a_purge_removes_no_retained_entry() {
-    for upto in 3..=5 {
-        let directory = tempfile::tempdir().unwrap();
-        let rocks = open(&directory);
-        append(&rocks, 1..=4, 8);
-        rocks.flush().unwrap();
-        // Only files that a compaction has produced are deleted whole.
-        rocks.db.compact_range_cf(&rocks.family(LOG), None::<&[u8]>, None::<&[u8]>);
-        append(&rocks, 5..=8, 8);
-        rocks.purge_log(upto, b"purged").unwrap();
-        let stay: Vec<u64> = (upto + 1..=8).collect();
-        assert_eq!(held(&rocks), stay);
-        drop(rocks);
-        let rocks = open(&directory);
-        assert_eq!(held(&rocks), stay);
-        assert_eq!(rocks.log_range(), Some((upto + 1, 8)));
-    }
-}
-
 /// Writing the format that allows files atomically migrates all meta values and unpurged entries.
 #[test]
 fn the_raft_log_is_migrated_from_rows_to_files() {
-    let format = |format: u32| format.to_be_bytes();
-    for (last, upto) in [(0, 0), (3, 0), (9, 4), (9, 9)] {
+    for (first, last) in [(1, 0), (1, 3), (5, 9)] {
         let directory = tempfile::tempdir().unwrap();
+        // An early cluster version's directory, with the files of an interrupted migration.
         let rocks = open(&directory);
-        let files = rocks.db.path().join("raft");
-        append(&rocks, 1..=last, 700_000);
-        if upto > 0 {
-            rocks.purge_log(upto, b"purged").unwrap();
+        for index in first..=last {
+            rocks
+                .db
+                .put_cf(&rocks.family(LOG), migration::log_key(index), entry(index, 700_000))
+                .unwrap();
         }
-        rocks.put_meta(MetaKey::Vote, b"vote").unwrap();
-        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES - 1)).unwrap();
-        // Simulate the remains of an interrupted migration.
-        fs::create_dir(&files).unwrap();
+        let earlier = (LOG_IN_FILES - 1).to_be_bytes();
+        for (key, value) in [(MetaKey::Vote, b"vote"), (MetaKey::Format, &earlier)] {
+            rocks.db.put_cf(&rocks.family(META), migration::meta_key(key), value).unwrap();
+        }
+        rocks.flush().unwrap();
         drop(rocks);
+
         let rocks = open(&directory);
-        assert!(!files.exists());
-        let whole = |rocks: &Rocks| {
-            let entries = rocks.read_log(0..u64::MAX, usize::MAX).unwrap();
-            let meta = [MetaKey::Vote, MetaKey::Purged].map(|key| rocks.meta(key).unwrap());
-            (entries, meta, rocks.log_range())
-        };
-        let before = whole(&rocks);
-        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES)).unwrap();
-        assert!(files.exists());
-        assert_eq!(whole(&rocks), before);
-        drop(rocks);
-        let rocks = open(&directory);
-        assert_eq!(whole(&rocks), before);
-        let stamp = rocks.meta(MetaKey::Format).unwrap();
-        assert_eq!(stamp.as_deref(), Some(&format(LOG_IN_FILES)[..]));
-        let rows = rocks.read_rows(0..u64::MAX, usize::MAX).unwrap();
-        assert_eq!(rows, []);
-        // Writing the format again does not repeat the migration.
+        let wanted = Vec::from_iter((first..=last).map(|index| (index, entry(index, 700_000))));
+        assert_eq!(rocks.read_log(0..u64::MAX, usize::MAX).unwrap(), wanted);
+        assert_eq!(rocks.meta(MetaKey::Vote).unwrap().as_deref(), Some(&b"vote"[..]));
+        assert!(rocks.db.iterator_cf(&rocks.family(LOG), IteratorMode::Start).next().is_none());
+
+        // The replay of an earlier version does not repeat the migration.
         append(&rocks, last + 1..=last + 1, 8);
-        rocks.put_meta(MetaKey::Format, &format(LOG_IN_FILES)).unwrap();
+        rocks.put_meta(MetaKey::Format, &earlier).unwrap();
         drop(rocks);
-        assert_eq!(held(&open(&directory)), (upto + 1..=last + 1).collect::<Vec<_>>());
+        assert_eq!(held(&open(&directory)), Vec::from_iter(first..=last + 1));
     }
 }
 
@@ -234,147 +201,6 @@ fn an_unfinished_state_supersedes_nothing_and_leaves_no_file() {
     drop(rocks);
     assert_eq!(open(&directory).applied().unwrap().unwrap().index, 1);
     assert_eq!(staged_files(), 0);
-}
-
-/// A database directory as a power loss finds it, with synced and unsynced writes in its log.
-struct PowerLossFixture {
-    directory: TempDir,
-    log: PathBuf,
-    /// The newest log file.
-    bytes: Vec<u8>,
-    /// The length of its synced part.
-    synced: usize,
-}
-
-impl PowerLossFixture {
-    /// Writes synced entries, then unsynced entries, with these lengths.
-    fn new(synced: &[usize], unsynced: &[usize]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let rocks = open(&directory);
-        let mut index = 0;
-        let mut write = |lengths: &[usize]| {
-            for &bytes in lengths {
-                index += 1;
-                append(&rocks, index..=index, bytes);
-            }
-        };
-        write(synced);
-        rocks.sync().unwrap();
-        let log = newest_log(rocks.db.path());
-        let length = fs::read(&log).unwrap().len();
-        write(unsynced);
-        // Write to the file without a sync, so that a crash can tear it.
-        rocks.db.flush_wal(false).unwrap();
-        let bytes = fs::read(&log).unwrap();
-        Self { directory, log, bytes, synced: length }.copied(rocks)
-    }
-
-    /// Copies the directory before closing the database, to omit what a graceful close writes.
-    fn copied(mut self, rocks: Rocks) -> Self {
-        let copy = tempfile::tempdir().unwrap();
-        let to = paths(copy.path()).database;
-        fs::create_dir_all(&to).unwrap();
-        for file in fs::read_dir(rocks.db.path()).unwrap() {
-            let file = file.unwrap();
-            fs::copy(file.path(), to.join(file.file_name())).unwrap();
-        }
-        drop(rocks);
-        self.log = to.join(self.log.file_name().unwrap());
-        self.directory = copy;
-        self
-    }
-
-    /// Opens a copy in which the log file has these bytes, and returns the indexes of its entries.
-    fn start(&self, bytes: &[u8]) -> Result<Vec<u64>, EngineError> {
-        let copy = tempfile::tempdir().unwrap();
-        let from = paths(self.directory.path()).database;
-        let to = paths(copy.path()).database;
-        fs::create_dir_all(&to).unwrap();
-        for file in fs::read_dir(from).unwrap() {
-            let file = file.unwrap();
-            fs::copy(file.path(), to.join(file.file_name())).unwrap();
-        }
-        let mut log = File::create(to.join(self.log.file_name().unwrap())).unwrap();
-        log.write_all(bytes).unwrap();
-        let rocks = Rocks::open(&paths(copy.path()))?;
-        let held = held(&rocks);
-        // The log accepts new entries, which survive the next restart.
-        let next = held.len() as u64 + 1;
-        append(&rocks, next..=next, 8);
-        rocks.sync().unwrap();
-        drop(rocks);
-        assert_eq!(open(&copy).log_range(), Some((1, next)));
-        Ok(held)
-    }
-}
-
-fn newest_log(database: &Path) -> PathBuf {
-    let files = fs::read_dir(database).unwrap();
-    let logs = files.map(|file| file.unwrap().path());
-    let logs = logs.filter(|path| path.extension().is_some_and(|end| end == "log"));
-    logs.max().unwrap()
-}
-
-/// Each unsynced page may be lost, and the file may be shorter. No synced entry is lost, no entry
-/// follows a missing one, and the node starts.
-#[test]
-fn a_power_cut_leaves_what_was_synced_and_no_hole() {
-    let (small, block, several) = (80, BLOCK, 5 * BLOCK / 2);
-    for unsynced in
-        [&[small][..], &[small, several, small], &[block - 90, 7, small, 3 * SECTOR, block]]
-    {
-        // The synced part ends at a different page offset each time.
-        for synced in [&[700, 20][..], &[], &[3 * BLOCK + 1]] {
-            let cut = PowerLossFixture::new(synced, unsynced);
-            let first = cut.synced.next_multiple_of(SECTOR);
-            let pages: Vec<usize> = (first..cut.bytes.len()).step_by(7 * 4096).collect();
-            let begins = std::iter::once(cut.synced).chain(pages);
-            for begin in begins {
-                for length in [4096, usize::MAX] {
-                    let mut bytes = cut.bytes.clone();
-                    let end = begin.saturating_add(length).min(bytes.len());
-                    bytes[begin..end].fill(0);
-                    let held = cut.start(&bytes).unwrap();
-                    assert!(held.len() >= synced.len(), "{synced:?} {unsynced:?} {begin}");
-                    assert_eq!(held, (1..=held.len() as u64).collect::<Vec<_>>());
-                    let held = cut.start(&cut.bytes[..begin]).unwrap();
-                    assert!(held.len() >= synced.len(), "{synced:?} {unsynced:?} {begin}");
-                }
-            }
-            let all = synced.len() + unsynced.len();
-            assert_eq!(cut.start(&cut.bytes).unwrap().len(), all);
-            // A file system may leave zeros where nothing was written.
-            let longer = [&cut.bytes[..], &[0; BLOCK]].concat();
-            assert_eq!(cut.start(&longer).unwrap().len(), all);
-        }
-    }
-}
-
-/// Zeros in synced data are not a torn tail, however near the end, if a later write shows that the
-/// data was synced.
-#[test]
-fn damage_before_a_sync_is_refused_and_left_as_it_is() {
-    let directory = tempfile::tempdir().unwrap();
-    let rocks = open(&directory);
-    for index in 1..=4 {
-        append(&rocks, index..=index, 2000);
-        rocks.sync().unwrap();
-    }
-    let log = newest_log(rocks.db.path());
-    let bytes = fs::read(&log).unwrap();
-    let cut = PowerLossFixture { directory, log, synced: bytes.len(), bytes }.copied(rocks);
-    for begin in (0..cut.synced - 2100).step_by(SECTOR) {
-        let mut bytes = cut.bytes.clone();
-        bytes[begin..begin + SECTOR].fill(0);
-        let refused = cut.start(&bytes).unwrap_err();
-        assert!(matches!(refused, EngineError::LogDamaged { .. }), "{begin}");
-    }
-    // A flipped bit is not a torn tail either, even in the last record.
-    let mut bytes = cut.bytes.clone();
-    let last = bytes.len() - 100;
-    bytes[last] ^= 1;
-    let refused = cut.start(&bytes).unwrap_err();
-    assert!(matches!(refused, EngineError::LogDamaged { .. }));
 }
 
 fn has_in_files(folder: &Path, kind: &str, part: &[u8]) -> bool {

@@ -9,7 +9,7 @@ use tollbook_api::{ListItem, ListPage, PAGE_ITEMS_MAX};
 use super::{AdminClient, ClientError};
 
 impl AdminClient {
-    /// Gets all items of a list that has pages. A node of an earlier release sends them at once.
+    /// Gets all items of a list that has pages.
     pub fn list<T: DeserializeOwned + ListItem>(
         &self,
         route: &str,
@@ -23,17 +23,9 @@ impl AdminClient {
                 .extend_pairs(filter)
                 .append_pair("limit", &PAGE_ITEMS_MAX.to_string())
                 .append_pair("after", &after);
-            let body = match self.fetch(Method::GET, &url, None, Bytes::new()) {
-                Err(error) if error.code() == "TB-ADMIN-QUERY" => {
-                    return self.query(&[route], filter);
-                }
-                body => body?,
-            };
+            let body = self.fetch(Method::GET, &url, None, Bytes::new())?;
             let unreadable = || ClientError::Answer { url: url.clone() };
-            // Behind a load balancer, any request may reach a node that ignores the parameters.
-            if body.starts_with(b"[") {
-                return serde_json::from_slice(&body).map_err(|_| unreadable());
-            }
+
             let page: ListPage<T> = serde_json::from_slice(&body).map_err(|_| unreadable())?;
             all.extend(page.items);
             match page.after {

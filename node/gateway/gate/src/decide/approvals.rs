@@ -9,7 +9,7 @@ use tollbook_policy::json::Value;
 use tollbook_policy::{call_digest, call_digest_without_input};
 use tollbook_raft::Replica;
 use tollbook_state::State;
-use tollbook_state::command::{CallId, ContinuationDigests, ExactCall, RELEASE_1_2};
+use tollbook_state::command::{CallId, ContinuationDigests, ExactCall};
 use tollbook_upstream::mask::is_secret_name;
 use tollbook_upstream::vault::{VALUE_BYTES_MAX, VaultError};
 
@@ -99,9 +99,7 @@ impl Approvals {
 
     /// The digests with which a call that supplies input takes over its last round's approval.
     fn continuation(&self, grant: &Grant, call: &Call) -> Option<ContinuationDigests> {
-        if call.resumes().is_none() || self.replica.read(State::version) < RELEASE_1_2 {
-            return None;
-        }
+        call.resumes()?;
         Some(ContinuationDigests {
             exact: self.digest(grant, call)?,
             without_input: self.keyed_digest(grant, call, call_digest_without_input)?,

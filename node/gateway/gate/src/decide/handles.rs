@@ -1,6 +1,6 @@
 //! Checks that the tasks and input rounds that a call names belong to its grant.
 
-use tollbook_state::command::{HANDLES, Handle};
+use tollbook_state::command::Handle;
 
 use super::policies::{BatchDecision, Policies};
 use crate::answer::refusal::Refusal;
@@ -28,7 +28,7 @@ impl Policies {
         let all_theirs = || {
             self.keys.replica.read(|state| {
                 let is_theirs = |handle| state.tasks.owns_handle(&grant.id, handle);
-                state.version() < HANDLES || handles.iter().all(is_theirs)
+                handles.iter().all(is_theirs)
             })
         };
         if all_theirs() {

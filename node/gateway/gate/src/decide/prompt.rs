@@ -2,7 +2,6 @@
 //! call is admitted and charged as if the user had agreed.
 
 use tollbook_policy::PolicyStack;
-use tollbook_state::command::RELEASE_1_1;
 use tollbook_state::{ApprovalStatus, State};
 
 use super::approvals::Approvals;
@@ -19,7 +18,7 @@ pub(super) fn question(
     call: &Call,
     ruled: &mut CallDecision,
 ) -> Option<String> {
-    ruled.controls.as_ref().filter(|it| !it.open.is_empty() && state.version() >= RELEASE_1_1)?;
+    ruled.controls.as_ref().filter(|it| !it.open.is_empty())?;
     // An approver's decision on this very call stands.
     let is_decided = state.requests.of_grant(grant.id).any(|request| {
         matches!(request.status, ApprovalStatus::Approved | ApprovalStatus::Refused)

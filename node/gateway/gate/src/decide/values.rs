@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tollbook_policy::ValueKind;
-use tollbook_state::command::{GrantId, KNOWN_VALUES, ValueUse};
+use tollbook_state::command::{GrantId, ValueUse};
 use tollbook_state::{Grant as StoredGrant, State};
 
 use super::policies::{BatchDecision, Policies};
@@ -36,8 +36,7 @@ pub fn learned_kinds(
     mut add_kinds_of: impl FnMut(&str, &mut BTreeSet<ValueKind>),
 ) -> BTreeSet<ValueKind> {
     let mut kinds = BTreeSet::new();
-    let holder =
-        if state.version() >= KNOWN_VALUES { state.directory.holder_of(grant) } else { None };
+    let holder = state.directory.holder_of(grant);
     let mut grants = holder.into_iter().flat_map(|it| state.grants_of_holder(it));
     let is_active = |grant: &&StoredGrant| grant.revoked_at.is_none();
     for name in

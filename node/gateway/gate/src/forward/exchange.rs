@@ -23,8 +23,7 @@ use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
 use tollbook_mcp::{CallFate, Era, Id, reply, without_imitation};
 use tollbook_policy::{MethodDecision, PolicyStack};
-use tollbook_state::State;
-use tollbook_state::command::{RELEASE_1_1, Status};
+use tollbook_state::command::Status;
 use tollbook_upstream::cookies::CookieJar;
 use tollbook_upstream::headers::{
     self, AcceptedFormats, BOTH_FORMS, EVENTS, PROTOCOL_VERSION, is_event_stream,
@@ -413,10 +412,6 @@ impl<'a> Exchange<'a> {
 
     /// A load balancer sets a cookie that leads a session's requests to the same replica.
     fn cookies(&self, response: &HeaderMap) -> Option<HeaderValue> {
-        // An older node could not read the session ID.
-        if self.gateway.replica.read(State::version) < RELEASE_1_1 {
-            return None;
-        }
         let mut jar = CookieJar::default();
         let fits = jar.store(response, self.gateway.clock.wall()).is_ok();
         let cookies = jar.header()?;

@@ -10,8 +10,7 @@ use tollbook_mcp::sse::{
 };
 use tollbook_mcp::{Id, ResultField, without_blocked_extensions, without_imitation};
 use tollbook_policy::Delivery;
-use tollbook_state::State;
-use tollbook_state::command::{EARLY_COUNTS, FilteringExtent};
+use tollbook_state::command::FilteringExtent;
 use tollbook_upstream::headers::is_event_stream;
 
 use super::Forwarded;
@@ -213,15 +212,11 @@ impl Exchange<'_> {
         let Some(inspector) = inspector else {
             return true;
         };
-        // During an upgrade, a call's events are counted with its outcome, and all others dropped.
-        let is_known = self.gateway.replica.read(State::version) >= EARLY_COUNTS;
-        if !is_known && self.inspector.is_some() {
-            return true;
-        }
+
         let ledger = &self.gateway.ledger;
         let bytes = inspector.take_uncounted();
         let count = || ledger.record_seen(self.grant, inspector.labels.clone(), bytes);
-        bytes == 0 || (is_known && count().await.is_ok())
+        bytes == 0 || count().await.is_ok()
     }
 
     /// The filtered response to a request that is not a call, if the rules of `*` change it, or if

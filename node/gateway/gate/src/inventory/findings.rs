@@ -62,8 +62,6 @@ pub(super) struct Examiner {
     by_key: HashMap<String, Vec<usize>>,
     /// The names of this server's tools, and their endings: `update_issue` of `jira_update_issue`.
     own_names: HashSet<String>,
-    /// Nodes of earlier releases quarantine for every finding, so notes wait for the upgrade.
-    takes_notes: bool,
     notes_invalid: bool,
     /// The size limit for one definition's text, and the remaining budget for all texts.
     room: (usize, usize),
@@ -77,7 +75,7 @@ impl Examiner {
             neighbours: Neighbour::all(state, server),
             by_key: HashMap::new(),
             own_names: state.tools.of_server(server).map(|tool| tool.name.clone()).collect(),
-            takes_notes: state.has_informational_findings(),
+
             notes_invalid: state.version() >= RELEASE_2_0,
             room: state.definition_limits(),
             schema_bytes: 0,
@@ -134,10 +132,10 @@ impl Examiner {
             let fault = schema_fault(text, Era::Legacy);
             examined.findings.extend(fault.map(|fault| format!("invalid: {fault}")));
         }
-        if self.takes_notes {
-            examined.findings.extend(self.same_name(tool));
-            examined.findings.extend(self.unchecked(tool));
-        }
+
+        examined.findings.extend(self.same_name(tool));
+        examined.findings.extend(self.unchecked(tool));
+
         examined.has_headers = tool
             .definition
             .input_schema()

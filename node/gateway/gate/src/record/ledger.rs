@@ -24,10 +24,10 @@ use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
 use tollbook_raft::Replica;
 use tollbook_state::command::Ciphertext;
 use tollbook_state::command::{
-    CallId, Command, EVIDENCE, GrantId, Handle, IssuerCommand, List, NotCaptured, PolicyDigest,
-    RELEASE_1_1, SenderCommand, Status, UsedProof,
+    CallId, Command, GrantId, Handle, IssuerCommand, List, NotCaptured, PolicyDigest,
+    SenderCommand, Status, UsedProof,
 };
-use tollbook_state::{AdmittedCall, CommandResult, State, SystemLimit};
+use tollbook_state::{AdmittedCall, CommandResult, SystemLimit};
 use tollbook_upstream::secret::SentCredentials;
 
 pub(crate) use self::denials::DeniedCall;
@@ -451,10 +451,9 @@ impl Ledger {
     }
 
     async fn record_manifest(&self, grant: &Grant, listed: &Listed) -> Result<(), Refusal> {
-        let is_known = self.replica.read(|state| {
-            let known = state.servers.manifest(&grant.server) == Some(&listed.offered_hash);
-            known || state.version() < EVIDENCE
-        });
+        let is_known = self
+            .replica
+            .read(|state| state.servers.manifest(&grant.server) == Some(&listed.offered_hash));
         if is_known {
             return Ok(());
         }
@@ -519,7 +518,6 @@ impl Ledger {
         if let Refusal::Unauthenticated(reason) = refusal {
             let source = source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
             if let Unauthenticated::Jwt(fault, Some(caller)) = reason
-                && self.replica.read(State::version) >= RELEASE_1_1
                 && self.refusals.note_workload(source, fault.reason(), caller)
             {
                 return;

@@ -14,11 +14,11 @@ use tollbook_api::{
     ApprovalReason, AskedCall, AskedCallInFull, RefusalReason, RequiredApprovers, Review, Reviewed,
 };
 use tollbook_audit::namespaces::Namespace;
+use tollbook_audit::text_files::without_mark;
 use tollbook_base::times;
 use tollbook_policy::is_label;
 use tollbook_state::command::{
-    APPROVAL_TERMS, AdminCommand, CallReview, Command, KnownCommand, OwnerProof, RoleAssignment,
-    TOOL_CONTROL, ToolCommand,
+    AdminCommand, CallReview, Command, KnownCommand, OwnerProof, RoleAssignment, ToolCommand,
 };
 use tollbook_state::command::{RuleRow, split_row};
 use tollbook_state::{ApprovalFailure, ApprovalRequest, CommandResult, State as ClusterState};
@@ -90,8 +90,7 @@ pub(crate) async fn disclose(
 
 /// The paths in the rules and limits that these JSON pointers lead into.
 fn tested_paths(policy: &str, pointers: &[String]) -> BTreeSet<String> {
-    let policy: Value =
-        serde_json::from_str(policy.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let policy: Value = serde_json::from_str(without_mark(policy)).unwrap_or_default();
     // A rule is at `/tools/TOOL/KIND/INDEX`.
     let rules = pointers.iter().filter_map(|pointer| {
         policy.pointer(&Vec::from_iter(pointer.split('/').take(5)).join("/"))
@@ -147,7 +146,6 @@ pub(crate) async fn refuse(
     refusal.message.take_if(|message| message.is_empty());
     if let Some(message) = &refusal.message {
         checks::reason(message)?;
-        check_version(&context, APPROVAL_TERMS)?;
     }
     decide(&context, staff, &id, Err(refusal), false).await
 }
@@ -240,7 +238,6 @@ pub(crate) async fn review(
     if !is_label(&label) {
         return Err(AdminApiError::Label);
     }
-    check_version(&context, TOOL_CONTROL)?;
     respond::catch_up(&context).await?;
     let owner = context.replica.read(|state| users::operations::name_to_change(state, &owner))?;
     let unknown = |name| AdminApiError::OwnerUnknown { name };

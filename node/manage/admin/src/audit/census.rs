@@ -9,10 +9,9 @@ use http::StatusCode;
 
 use tollbook_api::{CensusRequest, CensusTaken};
 use tollbook_state::CommandResult;
-use tollbook_state::command::{Command, GrantId, PAYLOADS};
+use tollbook_state::command::{Command, GrantId};
 
 use crate::AdminContext;
-use crate::change::submit;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
 
@@ -21,7 +20,6 @@ pub(crate) async fn take(
     JsonBody(CensusRequest { grants }): JsonBody<CensusRequest>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    submit::check_version(&context, PAYLOADS)?;
     // A malformed ID has no records, like the ID of a removed grant.
     let ids = grants.iter().map(|id| id.as_bytes().try_into().map(GrantId));
     let grants = ids.flatten().collect();

@@ -7,9 +7,7 @@ use jiff::civil::Date;
 
 use tollbook_api::Erasure;
 use tollbook_audit::is_of_grant;
-use tollbook_state::command::{
-    Command, GrantId, Micros, RELEASE_1_1, SetHolder, USER_IDS, User, UserCommand, UserId,
-};
+use tollbook_state::command::{Command, GrantId, Micros, SetHolder, User, UserCommand, UserId};
 use tollbook_state::{State, limits};
 
 use crate::change::checks;
@@ -160,7 +158,6 @@ fn related_users_warning(
 
 /// Erasure cannot be undone, so a name that several users have had selects none of them.
 fn only_user<'s>(state: &'s State, name: &str) -> Result<&'s User, AdminApiError> {
-    checks::version(state, USER_IDS)?;
     if state.directory.is_import_due() {
         return Err(AdminApiError::UsersMigrating);
     }
@@ -176,7 +173,7 @@ pub(crate) fn known_values_warning(state: &State, user: UserId) -> Option<String
     state.known.holder_key(holder)?;
     let mut warning =
         "the erasure includes all of the user's known values, whenever they were added".to_owned();
-    if state.version() >= RELEASE_1_1 && state.known.has_supplied(holder) {
+    if state.known.has_supplied(holder) {
         warning += "; results then add no known values for this user until `tollbook set reset`";
     }
     Some(warning)

@@ -14,9 +14,7 @@ use tollbook_audit::{Micros, hex};
 use tollbook_control::audit_log::retention;
 use tollbook_control::payload::{Decryptor, NotDecrypted};
 use tollbook_gate::commitments::day_of;
-use tollbook_state::command::{
-    CallId, Command, EVIDENCE, ExportCommand, GARBAGE_COLLECTION, GrantId,
-};
+use tollbook_state::command::{CallId, Command, ExportCommand, GrantId};
 use tollbook_state::{CommandResult, State as ClusterState};
 use tollbook_upstream::vault::VaultError;
 
@@ -120,12 +118,12 @@ pub(crate) async fn prune(
     let found = retention::prunable(&context.audit_log, Micros(asked.before_us), u64::MAX).await;
     let (pruned, since) = found.map_err(|error| respond::unreadable_log(&error))?;
     let first_kept = pruned.before;
-    let (version, has_exports) = context.replica.read(|state| {
+    let has_exports = context.replica.read(|state| {
         if first_kept <= state.log.pruned().map_or(0, |pruned| pruned.before) {
             return Err(AdminApiError::NothingToPrune);
         }
         check_prunable(state, first_kept, since, asked.skip_exports.is_some())?;
-        Ok((state.version(), state.destinations.slowest_export().is_some()))
+        Ok(state.destinations.slowest_export().is_some())
     })?;
     let mut record = None;
     if asked.sure {
@@ -136,8 +134,7 @@ pub(crate) async fn prune(
             Some(reason) => {
                 Command::from(ExportCommand::PruneUnexported { actor, pruned, since, reason })
             }
-            None if version >= GARBAGE_COLLECTION => Command::PruneBefore { actor, pruned, since },
-            None => Command::Prune { actor, pruned },
+            None => Command::PruneBefore { actor, pruned, since },
         };
         let done =
             submit::commit(&context, &admin, "prune the audit log".to_owned(), &prune).await?;
@@ -157,9 +154,6 @@ pub(crate) async fn told(
     action: &str,
     query: String,
 ) -> Result<(), AdminApiError> {
-    if context.replica.read(|state| state.version() < EVIDENCE) {
-        return Ok(());
-    }
     let access = Command::Access { actor: admin.0.clone(), action: action.to_owned(), query };
     let noted = context.replica.commit(&access).await?;
     problem::recorded(noted).map(drop)

@@ -3,7 +3,7 @@
 use tollbook_audit::users::{AmbiguousUser, RecordedUser, SelectedUser};
 use tollbook_evidence::calls::CallLog;
 use tollbook_state::State;
-use tollbook_state::command::{GrantId, USER_IDS, User};
+use tollbook_state::command::{GrantId, User};
 
 use crate::AdminContext;
 use crate::web::problem::AdminApiError;
@@ -43,7 +43,7 @@ pub(crate) async fn select_user(
 ) -> Result<Option<SelectedUser>, AdminApiError> {
     let Some(name) = name else { return Ok(None) };
     let stored = context.replica.read(|state| {
-        let is_complete = state.version() >= USER_IDS && !state.directory.is_import_due();
+        let is_complete = !state.directory.is_import_due();
         is_complete.then(|| stored_user(state, name))
     });
     let selected = if let Some(stored) = stored {

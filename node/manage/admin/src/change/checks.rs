@@ -25,10 +25,7 @@ pub(crate) fn version(state: &State, version: u16) -> Result<(), AdminApiError> 
     if state.version() >= version {
         return Ok(());
     }
-    let speaks = |node| state.cluster.last_start(node).map_or(0, |started| started.speaks);
-    let members = state.cluster.members().nodes.iter();
-    let old = members.filter(|member| speaks(member.node) < version);
-    let old: Vec<_> = old.map(|member| &*member.name).collect();
+    let old = state.cluster.members_below(version);
     let node = (!old.is_empty()).then(|| old.join("`, `"));
     Err(AdminApiError::TooOld { node })
 }

@@ -16,7 +16,7 @@ use tollbook_raft::CommitError;
 use tollbook_state::command::{
     ChangeKind, ChangeSet, Command, ConsoleCommand, ProposedChange, TwoPersonMode,
 };
-use tollbook_state::{ApprovalStatus, CommandResult, State, limits};
+use tollbook_state::{ApprovalStatus, CommandResult, limits};
 
 use super::keys::KeysNeeded;
 use super::{checks, unstated};

@@ -7,7 +7,7 @@ use tollbook_base::units::{read_duration, read_size, write_duration, write_size}
 use tollbook_clients::literal_secrets;
 use tollbook_gate::checks::check_target;
 use tollbook_policy::limits::LABEL_BYTES;
-use tollbook_state::command::{CheckCommand, CheckSettings, RELEASE_1_1};
+use tollbook_state::command::{CheckCommand, CheckSettings};
 use tollbook_state::{ExternalCheck, State};
 
 use crate::change::checks::{self, shortened};
@@ -39,7 +39,6 @@ pub(super) fn put(
     name: &str,
     config: &CheckConfig,
 ) -> Result<Option<CheckCommand>, AdminApiError> {
-    checks::version(state, RELEASE_1_1)?;
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
     if !(1..=LABEL_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
         return Err(invalid(format!(

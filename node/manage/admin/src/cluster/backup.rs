@@ -25,7 +25,6 @@ use tollbook_control::audit_log::{STATE_ACTION, state_query};
 use tollbook_control::dir::read_secret;
 use tollbook_control::payload::day_key_encryption;
 use tollbook_raft::StateImage;
-use tollbook_state::command::SIGNED_BACKUPS;
 
 use crate::AdminContext;
 use crate::audit::{evidence, records};
@@ -106,10 +105,8 @@ pub(crate) async fn state(
     let pieces = stream::poll_fn(move |context| pieces.poll_recv(context));
     let mut recorded = Box::pin(async move {
         let hash = hash.await.map_err(|_failed| AdminApiError::Internal)?;
-        if context.replica.read(|state| state.version() >= SIGNED_BACKUPS) {
-            evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
-            evidence::wait_until_signed(&context).await?;
-        }
+        evidence::told(&context, &admin, STATE_ACTION, state_query(hash)).await?;
+        evidence::wait_until_signed(&context).await?;
         Ok::<_, AdminApiError>(pieces)
     });
     if let Ok(pieces) = tokio::time::timeout(HEADERS_WITHIN, &mut recorded).await {

@@ -9,13 +9,12 @@ use http::{HeaderMap, StatusCode};
 use tollbook_api::{LoginCode, RoleHolder};
 use tollbook_base::times;
 use tollbook_identity::tickets::TicketPurpose;
-use tollbook_state::command::{CHANGE_SETS, Ticket, TicketHolder};
+use tollbook_state::command::{Ticket, TicketHolder};
 
 use super::handlers::{self, challenge, ticket_holder, use_ticket};
 use super::sessions::AdminCredential;
 use crate::AdminContext;
 use crate::audit::evidence;
-use crate::change::submit;
 use crate::roles::{self, sso_roles};
 use crate::web::guard::{self, Actor};
 use crate::web::problem::AdminApiError;
@@ -28,7 +27,6 @@ pub(crate) async fn begin(
     JsonBody(asked): JsonBody<LoginCode>,
 ) -> Result<Response, AdminApiError> {
     guard::check_names(&context, &headers)?;
-    submit::check_version(&context, CHANGE_SETS)?;
     let code = TicketPurpose::Login(&challenge(&asked.verifier)).hash(asked.code.trim());
     let TicketHolder::User(user) = ticket_holder(&context, code)? else {
         return Err(AdminApiError::LinkUnknown);

@@ -12,7 +12,7 @@ use tollbook_api::{self as api, CredentialSet, CredentialValue};
 use tollbook_base::times;
 use tollbook_control::client_certificates::stored_fault;
 use tollbook_state::catalog::{DestinationChange, StateChange};
-use tollbook_state::command::{Command, DestinationKind, VAULT, VaultCommand};
+use tollbook_state::command::{Command, DestinationKind, VaultCommand};
 use tollbook_state::{
     CommandResult, Credential, Destination, Micros, SHARED, Server, State as ClusterState,
 };
@@ -102,7 +102,6 @@ pub(crate) async fn set(
     if of.owner.as_deref() == Some(SHARED) {
         return Err(AdminApiError::Owner);
     }
-    check_version(&context, VAULT)?;
     let reference = of.reference(&name);
     let value = SecretValue::parse(new.value.as_bytes(), &reference);
     let value = value.map_err(AdminApiError::CredentialValue)?;

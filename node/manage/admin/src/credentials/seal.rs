@@ -10,13 +10,13 @@ use serde::Deserialize;
 
 use tollbook_api::{RecoveryKey, SealStatus};
 use tollbook_control::vault::{VaultAccess, rotate};
-use tollbook_state::command::{Command, VAULT, VaultCommand};
+use tollbook_state::command::{Command, VaultCommand};
 
 use super::handlers::all;
 use super::signing_keys;
 use crate::AdminContext;
 use crate::audit::evidence;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, QueryParams};
@@ -53,7 +53,6 @@ pub(crate) async fn change(
     Extension(admin): Extension<Actor>,
     QueryParams(why): QueryParams<RotationReason>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, VAULT)?;
     let what = if why.leaked {
         "replace the data key, the key-encryption key and the recovery key"
     } else {
@@ -78,7 +77,6 @@ pub(crate) async fn recovery_key(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, VAULT)?;
     respond::catch_up(&context).await?;
     let shown = context.replica.read(|state| state.credentials.vault().map(|row| row.shown));
     match shown {
@@ -99,7 +97,6 @@ pub(crate) async fn recovery_kept(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, VAULT)?;
     let kept = Command::Vault(VaultCommand::RecoveryShown { actor: admin.0.clone() });
     let title = "stop showing the recovery key".to_owned();
     let result = submit::commit(&context, &admin, title, &kept).await?;

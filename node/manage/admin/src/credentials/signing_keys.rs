@@ -10,7 +10,7 @@ use tollbook_api::{SigningKey, SigningKeyRotation, SigningKeys};
 use tollbook_base::times;
 use tollbook_gate::signing::KeyPhase;
 use tollbook_state::Micros;
-use tollbook_state::command::{Command, SENDERS, VaultCommand, signing_key_name};
+use tollbook_state::command::{Command, VaultCommand, signing_key_name};
 
 use crate::change::submit;
 use crate::web::guard::Actor;
@@ -52,7 +52,6 @@ pub(crate) async fn rotate(
 ) -> Result<Response, AdminApiError> {
     let text = rotation.overlap.as_deref().unwrap_or(OVERLAP_DEFAULT);
     let overlap_us = grants::handlers::overlap(Some(text))?;
-    submit::check_version(&context, SENDERS)?;
     let what = format!("rotate the signing key, with an overlap of {text}");
     submit::action(&context, &admin, what).await?;
     replace(&context, &admin, overlap_us).await?;

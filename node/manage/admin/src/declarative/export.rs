@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollbook_api::{Configuration, ExportedConfiguration, PolicyConfig};
+use tollbook_audit::text_files::without_mark;
 use tollbook_control::inherited;
 use tollbook_state::State;
 use tollbook_state::command::Micros;
@@ -80,7 +81,7 @@ pub(crate) fn configuration(
 
 /// Exports a policy's text with Unix line endings and without a byte order mark.
 fn policy(name: &str, text: &str) -> (String, PolicyConfig) {
-    let text = text.trim_start_matches('\u{feff}').trim();
+    let text = without_mark(text).trim();
     let config =
         PolicyConfig { text: Some(text.replace("\r\n", "\n") + "\n"), ..PolicyConfig::default() };
     (name.to_owned(), config)

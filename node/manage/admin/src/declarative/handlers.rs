@@ -15,8 +15,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tollbook_api::{CONFIGURATION_BYTES_MAX, ConfigurationApplied, PlanAction, PlanRequest};
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    AccessCommand, CHANGE_SETS, ChangeKind, ChangeSet, KNOWN_VALUES, Permission, PlanOrigin,
-    ProposedChange, RoleAssignment, SetHolder,
+    AccessCommand, ChangeKind, ChangeSet, Permission, PlanOrigin, ProposedChange, RoleAssignment,
+    SetHolder,
 };
 use tollbook_state::{CommandResult, State as ClusterState, limits};
 
@@ -137,14 +137,12 @@ pub(crate) async fn apply(
     Extension(admin): Extension<Actor>,
     WantedConfiguration { request, _turn }: WantedConfiguration,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, CHANGE_SETS)?;
     let reviewed = request.plan.clone();
     let source = request.source.clone();
     if let Some(source) = &source {
         checks::reason(source).map_err(|_| AdminApiError::Source)?;
     }
     if request.configuration.sets.as_ref().is_some_and(|sets| !sets.is_empty()) {
-        submit::check_version(&context, KNOWN_VALUES)?;
         context.gateway.value_keys().obtain(SetHolder::Shared).await?;
     }
     let mut planned = planned(&context, &admin, request, true).await?;
@@ -233,7 +231,7 @@ async fn commit(
     }
     let origin = PlanOrigin { basis: planned.basis, source: source.unwrap_or_default() };
     let set = ChangeSet::new(admin.0.clone(), title, Some(origin), &planned.commands);
-    let read = planned.read.take();
+    let read = Some(std::mem::take(&mut planned.read));
     let proposed =
         submit::propose_plan(context, ProposedChange::Set(set), ChangeKind::Change, read).await;
     let (result, request) = proposed.map_err(|error| error.of_apply(&planned.issued))?;

@@ -12,7 +12,7 @@ use tollbook_control::config::StdioSettings;
 use tollbook_gate::health::Health;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{Command, Micros, RELEASE_1_2, RemovedAccess, ServerId};
+use tollbook_state::command::{Command, Micros, RemovedAccess, ServerId};
 use tollbook_state::{State, limits};
 use tollbook_upstream::with_causes;
 
@@ -54,8 +54,8 @@ pub(crate) struct PlannedChanges {
     pub(crate) commands: Vec<Command>,
     /// The digest of the configuration that was planned against.
     pub(crate) basis: [u8; 32],
-    /// The objects that `basis` covers. `None` for all, before cluster version 29.
-    pub(crate) read: Option<Vec<String>>,
+    /// The objects that `basis` covers.
+    pub(crate) read: Vec<String>,
     pub(crate) issued: Vec<IssuedGrant>,
     pub(crate) keys: KeysNeeded,
     /// The removals that these files are the first to be known to name.
@@ -164,7 +164,7 @@ impl<'a> Planner<'a> {
                 plan,
                 commands: Vec::new(),
                 basis: [0; 32],
-                read: None,
+                read: Vec::new(),
                 named_removals: Vec::new(),
                 issued: Vec::new(),
                 keys: KeysNeeded::default(),
@@ -194,13 +194,8 @@ impl<'a> Planner<'a> {
     /// Gives the plan its basis and its ID.
     fn identify(&mut self, whole: &State) {
         let team = self.context.team.as_deref();
-        let read = (whole.version() >= RELEASE_1_2)
-            .then(|| basis::objects(whole, team, self.wanted, &self.planned.commands));
-        self.planned.basis = match &read {
-            Some(read) => whole.basis_of_plan(read),
-            None => self.state.configuration_digest(),
-        };
-        self.planned.read = read;
+        self.planned.read = basis::objects(whole, team, self.wanted, &self.planned.commands);
+        self.planned.basis = whole.basis_of_plan(&self.planned.read);
         let files = (self.wanted, self.request.prune, &self.request.recreate);
         let files = serde_json::to_vec(&files).unwrap_or_default();
         let id = Sha256::new_with_prefix(self.planned.basis).chain_update(files).finalize();

@@ -7,8 +7,7 @@ use tollbook_control::config::is_name;
 use tollbook_export::delivery::{DeliveryError, confidential_target, receiver_target};
 use tollbook_export::sinks::syslog_address;
 use tollbook_state::command::{
-    DESTINATIONS, DestinationKind, DestinationSettings, EventFormat, ExportCommand,
-    NotificationKind,
+    DestinationKind, DestinationSettings, EventFormat, ExportCommand, NotificationKind,
 };
 use tollbook_state::{State, limits};
 use tollbook_upstream::tls::PrivateCa;
@@ -26,7 +25,6 @@ pub(crate) fn put(
     name: &str,
     config: &DestinationConfig,
 ) -> Result<Option<ExportCommand>, AdminApiError> {
-    checks::version(state, DESTINATIONS)?;
     checks::name("destination", name)?;
     let settings = settings(config).map_err(AdminApiError::Destination)?;
     checks::version(state, settings.version())?;

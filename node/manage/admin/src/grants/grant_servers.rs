@@ -1,7 +1,7 @@
 //! Operations on the servers of a grant.
 
 use tollbook_gate::token::{Token, TokenClass};
-use tollbook_state::command::{Command, GRANT_PARTS, GrantId, NewPart, PartCommand, ServerId};
+use tollbook_state::command::{Command, GrantId, NewPart, PartCommand, ServerId};
 use tollbook_state::{Grant, State, default_prefix, is_prefix, limits};
 
 use crate::change::checks;
@@ -79,7 +79,6 @@ impl<'a> PartPlan<'a> {
         id: GrantId,
         terms: &PartTerms<'_>,
     ) -> Result<Command, AdminApiError> {
-        checks::version(state, GRANT_PARTS)?;
         // A hooks server is alone in its grant, so it can only be the first.
         let first = self.taken.first().map(|(_, server)| *server);
         for server in first.into_iter().chain([terms.server]) {
@@ -112,7 +111,6 @@ impl<'a> PartPlan<'a> {
         state: &State,
         server: ServerId,
     ) -> Result<Command, AdminApiError> {
-        checks::version(state, GRANT_PARTS)?;
         hooks::refuse(state, server, "its grants cannot lose it; revoke the grant instead")?;
         if self.taken.extract_if(.., |(_, one)| *one == server).count() == 0 {
             return Err(refused(

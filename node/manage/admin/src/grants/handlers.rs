@@ -19,8 +19,8 @@ use tollbook_control::config::read_duration;
 use tollbook_gate::aggregate::list_status;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::{
-    CONSOLE, ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange,
-    RELEASE_1_2, ServerId, TeamCommand,
+    ChangeKind, ChangeSet, Command, GrantId, GrantRotate, Micros, ProposedChange, ServerId,
+    TeamCommand,
 };
 use tollbook_state::{CommandResult, Grant, State as ClusterState};
 
@@ -110,7 +110,6 @@ pub(crate) async fn create(
         operations::check_gets_token(new.issuer.as_deref())?;
         let url = context.broker.sso.url.as_ref();
         url.ok_or(AdminApiError::SsoOff)?;
-        submit::check_version(&context, CONSOLE)?;
     }
     respond::catch_up(&context).await?;
     let now = respond::now(&context);
@@ -280,7 +279,6 @@ async fn change_servers(
 }
 
 pub(crate) async fn end_requested(change: NamedChange) -> Result<Response, AdminApiError> {
-    submit::check_version(&change.context, RELEASE_1_2)?;
     let target =
         change.target(|state, name| find(state, name).map(|grant| (grant.id, grant.revision)));
     let (grant, held_to) = target.await?;

@@ -18,6 +18,7 @@ use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
 
 use tollbook_api::{CredentialValue, GrantTurn, OwnGrant, SessionNew};
+use tollbook_audit::text_files::without_mark;
 use tollbook_clients::System;
 use tollbook_identity::tickets::TicketPurpose;
 use tollbook_state::command::{Micros, SetHolder, TicketHolder, TokenHash};
@@ -246,9 +247,7 @@ fn shown(context: &AdminContext, grant: &Grant, system: System, now: Micros) -> 
             Vec::from_iter(state.guardrails_on(grant.server).iter().map(|it| it.text.clone())),
         )
     });
-    let parsed = |text: &str| {
-        serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')).unwrap_or_default()
-    };
+    let parsed = |text: &str| serde_json::from_str::<Value>(without_mark(text)).unwrap_or_default();
     let policy = parsed(&policy.unwrap_or_default());
     let mut tools = policy.get("tools").and_then(Value::as_object).cloned().unwrap_or_default();
     for document in guardrails.iter().map(|text| parsed(text)).chain([policy.clone()]) {

@@ -6,10 +6,10 @@ use tollbook_api::GrantBinding;
 use tollbook_gate::sender::{canonical_identity, parse_network};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_identity::tickets::TicketPurpose;
-use tollbook_state::command::{AccessCommand, GrantOption, RELEASE_1_1, RELEASE_2_0, TokenHash};
+use tollbook_state::command::{AccessCommand, GrantOption, RELEASE_2_0, TokenHash};
 use tollbook_state::command::{
-    Command, ConsoleCommand, GrantId, GrantPut, Micros, SENDERS, SenderBinding, SenderCommand,
-    ServerId, TicketHolder,
+    Command, ConsoleCommand, GrantId, GrantPut, Micros, SenderBinding, SenderCommand, ServerId,
+    TicketHolder,
 };
 use tollbook_state::{Grant, State, limits};
 
@@ -54,11 +54,11 @@ pub(crate) fn create(
         expected: 0,
     };
     let command = match terms.issuer {
-        Some(issuer) if state.version() >= RELEASE_1_1 => {
+        Some(issuer) => {
             let put = GrantPut { token: TokenHash::NONE_FOR_ISSUER, ..put };
             Command::GrantPutWith(Box::new(put), vec![GrantOption::Issuer(issuer.to_owned())])
         }
-        _ => Command::GrantPut(put),
+        None => Command::GrantPut(put),
     };
     Ok((command, token))
 }
@@ -141,7 +141,6 @@ pub(crate) fn bind(
     if state.senders.binding(&grant).cloned().unwrap_or_default() == binding {
         return Ok(None);
     }
-    checks::version(state, SENDERS)?;
     let actor = actor.to_owned();
     Ok(Some(SenderCommand::Bind { actor, grant, binding }.into()))
 }

@@ -9,7 +9,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::GuardrailConfig;
-use tollbook_state::command::{Command, GuardrailScope, RELEASE_1_1, RELEASE_1_2, TeamCommand};
+use tollbook_state::command::{Command, GuardrailScope, TeamCommand};
 use tollbook_state::errors::TeamFault;
 
 use super::operations;
@@ -60,12 +60,9 @@ pub(super) async fn attach(
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
     let scopes = checked_scopes(&context, &policy, &config).await?;
-    let (stored, version) =
-        context.replica.read(|state| (state.teams.guardrails().remove(&*policy), state.version()));
+    let stored = context.replica.read(|state| state.teams.guardrails().remove(&*policy));
     let all = stored.into_iter().flatten().chain(scopes.iter().cloned()).collect();
-    if version < RELEASE_1_2 {
-        return replace(&context, &admin, &policy, all, unlisted).await;
-    }
+
     let actor = admin.0.clone();
     let name = policy.clone();
     let attach = TeamCommand::GuardrailAttach { actor, policy: name, scopes };
@@ -77,7 +74,6 @@ async fn checked_scopes(
     policy: &str,
     config: &GuardrailConfig,
 ) -> Result<BTreeSet<GuardrailScope>, AdminApiError> {
-    submit::check_version(context, RELEASE_1_1)?;
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         let stored = state.policies.get(policy);
@@ -96,7 +92,6 @@ pub(super) async fn remove(
     Extension(admin): Extension<Actor>,
     Path(policy): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, RELEASE_1_1)?;
     respond::catch_up(&context).await?;
     replace(&context, &admin, &policy, BTreeSet::new(), Unlisted(false)).await
 }

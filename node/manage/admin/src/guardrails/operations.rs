@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use tollbook_api::{AttachedGuardrail, GuardrailConfig};
 use tollbook_audit::hex;
+use tollbook_audit::text_files::without_mark;
 use tollbook_policy::guardrail_fault;
 use tollbook_state::State;
 use tollbook_state::command::{GuardrailScope, ServerId};
@@ -71,8 +72,7 @@ pub(crate) fn warnings(
         GuardrailScope::All | GuardrailScope::Team(_) => true,
         GuardrailScope::Server(id) => hooks::server(state, *id).is_some(),
     });
-    let document: Value =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let document: Value = serde_json::from_str(without_mark(text)).unwrap_or_default();
     let used = hooks::INAPPLICABLE_FIELDS.into_iter().filter(|(field, _)| {
         may_cover_hooks && hooks::tools_using(&document, field).next().is_some()
     });

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_api::GuardrailConfig;
 use tollbook_state::State;
-use tollbook_state::command::{Command, GuardrailScope, RELEASE_1_1, TeamCommand};
+use tollbook_state::command::{Command, GuardrailScope, TeamCommand};
 
 use super::operations;
-use crate::change::checks;
 use crate::declarative::plan::Planner;
 use crate::{policies, servers};
 
@@ -36,7 +35,7 @@ impl Planner<'_> {
         }
         for (name, config) in wanted.into_iter().flatten() {
             let path = ["guardrails", &**name];
-            self.at(&path, checks::version(self.state, RELEASE_1_1));
+
             let text = self.check_guardrail(&path, name);
             config.teams.iter().for_each(|team| self.team(&path, team));
             let ids = BTreeMap::from_iter(

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tollbook_api::{IssuerConfig, IssuerRuleConfig};
 use tollbook_control::config::{read_duration, write_duration};
 use tollbook_state::command::{
-    IDENTITY, IssuerCommand, IssuerKeys, IssuerRule, IssuerSettings, IssuerUse, ServerId, TokenHash,
+    IssuerCommand, IssuerKeys, IssuerRule, IssuerSettings, IssuerUse, ServerId, TokenHash,
 };
 use tollbook_state::{State, TrustedIssuer, limits};
 use tollbook_tokens::keys::KEYS_MAX;
@@ -50,7 +50,6 @@ fn require(holds: bool, why: &str) -> Result<(), AdminApiError> {
 
 /// What a grant for this issuer has in place of a token. The issuer need not exist yet.
 pub(crate) fn placeholder(state: &State, name: &str) -> Result<TokenHash, AdminApiError> {
-    checks::version(state, IDENTITY)?;
     checks::name("issuer", name)?;
     TokenHash::of_issuer(name).ok_or_else(|| {
         let limit = limits::ISSUER_NAME_BYTES;

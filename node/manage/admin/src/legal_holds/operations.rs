@@ -1,7 +1,7 @@
 //! The operation that places a legal hold, and the checks before anything is deleted.
 
 use tollbook_api::HoldConfig;
-use tollbook_state::command::{DESTINATIONS, ExportCommand, LegalHold, Micros};
+use tollbook_state::command::{ExportCommand, LegalHold, Micros};
 use tollbook_state::{State, limits};
 
 use crate::change::checks;
@@ -14,7 +14,6 @@ pub(crate) fn hold(
     actor: &str,
     new: &HoldConfig,
 ) -> Result<ExportCommand, AdminApiError> {
-    checks::version(state, DESTINATIONS)?;
     checks::name("legal hold", &new.name)?;
     checks::reason(&new.reason)?;
     let wrong = |why: &str| Err(AdminApiError::Hold(why.to_owned()));

@@ -9,9 +9,7 @@ use tollbook_api::{LockInfo, NewLock};
 use tollbook_base::suggest::nearest;
 use tollbook_base::times;
 use tollbook_base::units::read_duration;
-use tollbook_state::command::{
-    GrantId, LOCKS, LockId, LockTarget, Micros, RELEASE_1_2, ServerId, UserId,
-};
+use tollbook_state::command::{GrantId, LockId, LockTarget, Micros, ServerId, UserId};
 use tollbook_state::{State, StoredLock, limits};
 
 use crate::change::checks::{self, shortened};
@@ -52,7 +50,6 @@ pub(super) fn unseen_user<'a>(
     };
     let name = new.user.as_deref().filter(is_unseen);
     if name.is_some() {
-        checks::version(state, RELEASE_1_2)?;
         checks::user(state, name)?;
     }
     Ok(name)
@@ -64,9 +61,6 @@ pub(super) fn target(
     new: &NewLock,
     is_of_team: bool,
 ) -> Result<LockTarget, AdminApiError> {
-    if let Err(AdminApiError::TooOld { node }) = checks::version(state, LOCKS) {
-        return Err(AdminApiError::LockTooOld { node });
-    }
     let has_selector =
         [&new.server, &new.tool, &new.user, &new.grant].iter().any(|it| it.is_some());
     match (new.all, has_selector) {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_api::PlanAction::{Add, Change, Remove};
 use tollbook_api::{PlanItem, PolicyDifference};
+use tollbook_audit::text_files::without_mark;
 use tollbook_base::text::escape_line;
 use tollbook_state::catalog::{GivenPolicies, PolicyChange, StateChange};
 use tollbook_state::command::PolicyPut;
@@ -122,7 +123,7 @@ pub(crate) fn sso_policies(rules: &str) -> BTreeSet<String> {
 
 /// Formats a policy like `tollbook policy fmt`. A text too large for the formatter is unchanged.
 fn formatted(text: &str) -> String {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = without_mark(text);
     tollbook_policy::layout(text).unwrap_or_else(|_| text.to_owned())
 }
 

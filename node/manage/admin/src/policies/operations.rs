@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_api::{Finding, PolicyDifference};
+use tollbook_audit::text_files::without_mark;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::{
@@ -10,10 +11,7 @@ use tollbook_policy::{
 };
 use tollbook_state::State;
 use tollbook_state::catalog::StateChange;
-use tollbook_state::command::{
-    ChangeKind, Command, HOOKS, IDENTITY, KNOWN_VALUES, LOCKS, PAYLOADS, PolicyPut, RELEASE_1_1,
-    RELEASE_1_2, RELEASE_2_0, SHADOWS, TOOL_CONTROL,
-};
+use tollbook_state::command::{ChangeKind, Command, PolicyPut, RELEASE_2_0};
 
 use crate::change::checks;
 use crate::change::keys::KeysNeeded;
@@ -41,29 +39,10 @@ pub(crate) fn compile(
 
 /// Rejects a policy that not every node can load. Returns the keys that the policy needs.
 pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminApiError> {
-    if policy.controls_tools() {
-        checks::version(state, TOOL_CONTROL)?;
+    if policy.language() == LanguageVersion::Release2_0 {
+        checks::version(state, RELEASE_2_0)?;
     }
-    match policy.language() {
-        LanguageVersion::Initial => {}
-        LanguageVersion::SecretsV2 => checks::version(state, NEWER_POLICY_WORDS)?,
-        LanguageVersion::Integer => checks::version(state, SHADOWS)?,
-        LanguageVersion::Locks => checks::version(state, LOCKS)?,
-        LanguageVersion::KnownValues => checks::version(state, KNOWN_VALUES)?,
-        LanguageVersion::ParsedConditions => checks::version(state, HOOKS)?,
-        LanguageVersion::Inputs => checks::version(state, IDENTITY)?,
-        LanguageVersion::Release1_1 => checks::version(state, RELEASE_1_1)?,
-        LanguageVersion::Release1_2 => checks::version(state, RELEASE_1_2)?,
-        LanguageVersion::Release2_0 => checks::version(state, RELEASE_2_0)?,
-    }
-    if policy.uses_capture_fields() {
-        checks::version(state, PAYLOADS)?;
-    }
-    Ok(KeysNeeded {
-        vault: policy.asks(),
-        // An older cluster accepts the level `sealed`, and starts capturing once it is upgraded.
-        payloads: (policy.captures() || policy.reads_claims()) && state.version() >= PAYLOADS,
-    })
+    Ok(KeysNeeded { vault: policy.asks(), payloads: policy.captures() || policy.reads_claims() })
 }
 
 /// The policy revision that a command applies.
@@ -118,7 +97,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
     }
     let named = only_restricts(old.root(), new.root());
     let is_listed = |tool: &String| servers.iter().all(|id| state.tools.get(*id, tool).is_some());
-    if state.version() >= LOCKS && named.is_some_and(|tools| tools.iter().all(is_listed)) {
+    if named.is_some_and(|tools| tools.iter().all(is_listed)) {
         ChangeKind::Restricting(digest)
     } else {
         ChangeKind::Change
@@ -126,7 +105,7 @@ pub(crate) fn change_kind(state: &State, put: &PolicyPut) -> ChangeKind {
 }
 
 pub(crate) fn parsed(text: &str) -> Option<Json> {
-    parse(text.trim_start_matches('\u{feff}').to_owned(), &ProfileLimits::CALL).ok()
+    parse(without_mark(text).to_owned(), &ProfileLimits::CALL).ok()
 }
 
 pub(crate) fn findings(found: &[tollbook_policy::Finding]) -> Vec<Finding> {

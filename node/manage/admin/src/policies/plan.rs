@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tollbook_api::{Finding, PolicyConfig};
 use tollbook_state::ShadowPolicy;
 use tollbook_state::command::TeamObject;
-use tollbook_state::command::{Command, ConsoleCommand, ProposedChange, SHADOWS, ShadowCommand};
+use tollbook_state::command::{Command, ConsoleCommand, ProposedChange, ShadowCommand};
 
 use super::operations;
-use crate::change::checks;
 use crate::declarative::plan::{Planner, pointer};
 use crate::web::problem::AdminApiError;
 
@@ -143,8 +142,7 @@ impl Planner<'_> {
         for Finding { line, message, .. } in operations::findings(policy.warnings()) {
             self.warn(format!("shadow of policy `{name}`, line {line}: {message}"));
         }
-        let admitted = checks::version(self.state, SHADOWS)
-            .and_then(|()| operations::admit(self.state, &policy));
+        let admitted = operations::admit(self.state, &policy);
         self.at(&["shadows", name], admitted);
         self.push(ShadowCommand::Put {
             actor: put.actor,

@@ -13,14 +13,13 @@ use tollbook_audit::{Micros, hex};
 use tollbook_base::times;
 use tollbook_control::background;
 use tollbook_control::replay::shadow::compare;
-use tollbook_state::command::{SHADOWS, ShadowCommand};
+use tollbook_state::command::ShadowCommand;
 use tollbook_state::{Policy, ShadowPolicy};
 
 use super::handlers;
 use super::operations::{self as operations, findings, unknown};
 use crate::AdminContext;
 use crate::audit::records;
-use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::named_change::NamedChange;
 use crate::web::problem::AdminApiError;
@@ -72,7 +71,6 @@ pub(crate) async fn apply(
     let context = &change.context;
     let name = &change.name;
     let (put, policy) = handlers::read(context, &change.actor, name, request).await?;
-    submit::check_version(context, SHADOWS)?;
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         operations::check_exists(state, name)?;

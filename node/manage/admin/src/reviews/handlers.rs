@@ -17,14 +17,14 @@ use tollbook_api::{
 };
 use tollbook_audit::Head;
 use tollbook_state::command::{
-    Command, IDENTITY, Micros, Permission, ReviewDecision, ReviewedAccess, RoleAssignment,
+    Command, Micros, Permission, ReviewDecision, ReviewedAccess, RoleAssignment,
 };
 use tollbook_state::{CommandResult, Rejection, State as ClusterState};
 
 use super::operations::{self, ReviewTally};
 use super::rows::{self, ReviewItem, UsageWindow};
 use crate::AdminContext;
-use crate::change::{checks, submit};
+use crate::change::checks;
 use crate::web::guard;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
@@ -148,7 +148,6 @@ pub(crate) async fn decide(
     }
     let mut reasons = asked.decisions.iter().filter_map(|it| it.reason.as_deref());
     reasons.try_for_each(checks::reason)?;
-    submit::check_version(&context, IDENTITY)?;
     let now = respond::now(&context);
     let shared = Arc::clone(&context);
     let others = move || roles_and_rules(&shared, now);

@@ -56,7 +56,7 @@ pub(crate) fn assign(
         && !state.is_sso_role(&staff.user)
         && current.is_none_or(|old| old.role == staff.role);
     let command: Command = if keeps_terms {
-        // Prefer the older command, which members of older versions understand.
+        // Only the token changes, which has a command of its own.
         let put = ToolCommand::RolePut { actor, staff, replaces };
         put.into()
     } else if !further.is_empty() {

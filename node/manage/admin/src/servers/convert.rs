@@ -72,7 +72,7 @@ pub(super) fn upstream(
             passed: new.pass_headers,
             options,
         },
-        // Members of older versions understand this variant.
+        // A stored server has the simplest variant, and another would count as a change.
         (Some(url), None) if is_plain => Upstream::Http { url, headers: pairs(new.headers) },
         (Some(url), None) if new.pass_headers.is_empty() => Upstream::Endpoint {
             url,

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use tollbook_audit::text_files::without_mark;
 use tollbook_state::command::ServerId;
 use tollbook_state::{Server, State};
 
@@ -73,8 +74,7 @@ pub(crate) fn sso_grants(text: &str) -> Vec<(String, String)> {
 
 /// Rejects a valid policy that promises a control which hook calls would not get.
 pub(crate) fn check_policy(server: &str, policy: &str, text: &str) -> Result<(), AdminApiError> {
-    let document: Value =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(AdminApiError::Json)?;
+    let document: Value = serde_json::from_str(without_mark(text)).map_err(AdminApiError::Json)?;
     for (field, why) in INAPPLICABLE_FIELDS {
         if let Some(tool) = tools_using(&document, field).next() {
             let reason = format!(

@@ -20,7 +20,7 @@ use tollbook_oauth::client::{AuthorizationAttempt, IssuerClient, Tokens};
 use tollbook_oauth::connector::{ConnectOptions, KnownClients, discover};
 use tollbook_oauth::error::OAuthError;
 use tollbook_oauth::form::Parameters;
-use tollbook_state::command::{Connector, OAUTH, OAUTH_OPTIONS, OAuthCommand, ServerId};
+use tollbook_state::command::{Connector, OAuthCommand, ServerId};
 use tollbook_state::{CommandResult, Server, client_secret, server_tokens};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, given};
@@ -29,7 +29,7 @@ use super::operations::{find, oauth_target};
 use super::{handlers, hooks};
 use crate::AdminContext;
 use crate::change::keys::KeysNeeded;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError, SecretExposure};
 use crate::web::respond::{self, JsonBody};
@@ -53,7 +53,6 @@ pub(crate) struct PendingUpstreamAuthorization {
 }
 
 async fn server(context: &AdminContext, name: &str) -> Result<Server, AdminApiError> {
-    check_version(context, OAUTH)?;
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         let server = find(state, name)?;
@@ -80,9 +79,7 @@ pub(crate) async fn begin(
         broker.provider()?;
         options.redirect = broker.url("/connected");
     }
-    if options.client_credentials {
-        check_version(&context, OAUTH_OPTIONS)?;
-    }
+
     if let Some(secret) = &mut options.client_secret {
         let plain = given(secret.as_bytes(), &Reference::Stored("client-secret".to_owned()));
         *secret =

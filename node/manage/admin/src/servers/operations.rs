@@ -11,8 +11,8 @@ use tollbook_control::literal_keys;
 use tollbook_policy::placeholders;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    Command, OAUTH, OnChange, RELEASE_2_0, ServerId, ServerPut, StdioOption, TOOL_CONTROL,
-    ToolCommand, Upstream, VAULT, is_plain_remote,
+    Command, OnChange, RELEASE_2_0, ServerId, ServerPut, StdioOption, ToolCommand, Upstream,
+    is_plain_remote,
 };
 use tollbook_state::{Server, State};
 use tollbook_upstream::Target;
@@ -61,12 +61,12 @@ pub(crate) fn put(
         upstream: upstream.clone(),
         expected: old.map_or(0, |old| old.revision),
     };
-    let command = match (on_change, checks::version(state, TOOL_CONTROL)) {
-        (Some(mode), known) => known.map(|()| ToolCommand::ServerPut(put, mode).into())?,
-        (None, Ok(())) if old.is_none() && !upstream.is_hooks() => {
+    let command = match on_change {
+        Some(mode) => ToolCommand::ServerPut(put, mode).into(),
+        None if old.is_none() && !upstream.is_hooks() => {
             ToolCommand::ServerPut(put, OnChange::Hold).into()
         }
-        (None, _) => Command::ServerPut(put),
+        None => Command::ServerPut(put),
     };
     Ok(PlannedServer { command, upstream })
 }
@@ -93,9 +93,7 @@ fn check_usable(
     {
         checks::version(state, RELEASE_2_0)?;
     }
-    if !route.is_old() {
-        checks::version(state, route.audiences().next().map_or(VAULT, |_| OAUTH))?;
-    }
+
     if state.connectors.get(&id).is_some() {
         oauth_target(route)?;
     }

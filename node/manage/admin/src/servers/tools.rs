@@ -18,15 +18,14 @@ use tollbook_authoring::recommend::{classify_all, recommend_for_hooks, recommend
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::times;
 use tollbook_state::command::{
-    ANNOTATIONS, AdminCommand, Definition, ServerId, TOOL_CONTROL, TOOL_VARIANTS, Tool,
-    ToolCommand, is_text_name,
+    AdminCommand, Definition, ServerId, Tool, ToolCommand, is_text_name,
 };
 use tollbook_state::{CommandResult, State as ClusterState};
 
 use super::operations::find;
 use super::{handlers, hooks, orphans};
 use crate::AdminContext;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody, QueryParams};
@@ -174,7 +173,7 @@ pub(crate) async fn accept(
     JsonBody(asked): JsonBody<Acceptance>,
 ) -> Result<Response, AdminApiError> {
     let is_by_tool = asked.definitions.is_empty();
-    check_version(&context, if is_by_tool { TOOL_CONTROL } else { TOOL_VARIANTS })?;
+
     respond::catch_up(&context).await?;
     let command = context.replica.read(|state| {
         let server = find(state, &name)?.id;
@@ -216,7 +215,6 @@ pub(crate) async fn reject(
     Path(name): Path<String>,
     JsonBody(asked): JsonBody<ToolRejection>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, ANNOTATIONS)?;
     respond::catch_up(&context).await?;
     let command = AdminCommand::ToolReject {
         actor: admin.0.clone(),

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use tollbook_api::{KnownSet, SetAddition, SetChanged, SetList, SetRemoval, SetSummary};
 use tollbook_audit::hex;
-use tollbook_state::command::{Command, KNOWN_VALUES, KnownCommand, Micros, SetHolder};
+use tollbook_state::command::{Command, KnownCommand, Micros, SetHolder};
 use tollbook_state::{CommandResult, State as ClusterState, limits};
 
 use super::declared::{DeclaredSets, policy_texts};
@@ -40,7 +40,6 @@ pub(super) struct HolderParams {
 impl HolderParams {
     async fn holder(&self, context: &AdminContext) -> Result<SetHolder, AdminApiError> {
         respond::catch_up(context).await?;
-        submit::check_version(context, KNOWN_VALUES)?;
         let user = self.user.as_deref();
         let grant = self.grant.as_deref();
         context.replica.read(|state| operations::holder(state, user, grant))

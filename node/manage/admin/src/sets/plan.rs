@@ -7,13 +7,13 @@ use tollbook_gate::known::ValueKey;
 use tollbook_gate::payload::PayloadSecret;
 use tollbook_policy::ValueKind;
 use tollbook_policy::team_of_set;
-use tollbook_state::command::{HolderKey, KNOWN_VALUES, SealedDayKey, SetHolder};
+use tollbook_state::command::{HolderKey, SealedDayKey, SetHolder};
 use tollbook_state::limits;
 
 use super::declared::DeclaringPolicy;
 use super::declared::{DeclaredSets, policy_texts};
 use super::operations::{self, SetSnapshot};
-use crate::change::checks::{self, shortened};
+use crate::change::checks::shortened;
 use crate::declarative::expiry::WantedExpiry;
 use crate::declarative::plan::Planner;
 use crate::policies::operations::put_by;
@@ -51,8 +51,7 @@ impl Planner<'_> {
         }
         let declared = self.declared_sets();
         for (name, config) in &wanted {
-            let usable = checks::version(self.state, KNOWN_VALUES)
-                .and_then(|()| operations::check_name(name));
+            let usable = operations::check_name(name);
             self.at(&["sets", name], usable);
             let Some(kind) = self.at(&["sets", name, "kind"], operations::kind_named(&config.kind))
             else {

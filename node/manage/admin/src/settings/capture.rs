@@ -12,7 +12,7 @@ use tollbook_api::{CaptureChange, CaptureConfig, CaptureStatus, PlanItem};
 use tollbook_base::units::{read_duration, write_duration, write_size};
 use tollbook_state::State;
 use tollbook_state::command::Permission::{Administer, Read};
-use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, PAYLOADS, RELEASE_2_0};
+use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, RELEASE_2_0};
 use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::AdminContext;
@@ -83,7 +83,6 @@ fn checked(
     state: &State,
     change: &CaptureChange,
 ) -> Result<(CaptureSetting, KeysNeeded), AdminApiError> {
-    checks::version(state, PAYLOADS)?;
     let setting = changed(state.capture(), change).map_err(AdminApiError::Capture)?;
     if setting.limit_bytes == CaptureSetting::REQUEST_LIMIT {
         checks::version(state, RELEASE_2_0)?;

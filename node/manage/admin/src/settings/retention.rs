@@ -12,11 +12,11 @@ use tollbook_api::PlanAction::Change;
 use tollbook_api::{PlanItem, RetentionSetting};
 use tollbook_base::units::{read_duration, write_duration};
 use tollbook_state::State;
+use tollbook_state::command::ExportCommand;
 use tollbook_state::command::Permission::{Administer, Read};
-use tollbook_state::command::{DESTINATIONS, ExportCommand};
 
 use crate::AdminContext;
-use crate::change::{checks, submit};
+use crate::change::submit;
 use crate::declarative::items::item;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
@@ -69,7 +69,6 @@ fn command(
     if retention_us == state.settings.retention_us() {
         return Ok(None);
     }
-    checks::version(state, DESTINATIONS)?;
     let actor = actor.to_owned();
     Ok(Some(ExportCommand::RetentionPut { actor, retention_us }))
 }

@@ -16,11 +16,11 @@ use tollbook_audit::{hex, unhex};
 use tollbook_base::times::time;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::Permission::{Administer, Read};
-use tollbook_state::command::{IDENTITY, ScimCommand, TokenHash, TwoPersonMode};
+use tollbook_state::command::{ScimCommand, TokenHash, TwoPersonMode};
 use tollbook_state::{State, UserKey, limits};
 
 use crate::AdminContext;
-use crate::change::{checks, submit};
+use crate::change::submit;
 use crate::declarative::items::{compared, item, unknown, weakening};
 use crate::declarative::plan::Planner;
 use crate::policies::describe::{PolicyTexts, sso_policies};
@@ -189,7 +189,6 @@ fn command(
     } else if new.enabled && !has_listener {
         return Err(AdminApiError::SsoOff);
     }
-    checks::version(state, IDENTITY)?;
     let is_name = |name: &str, bytes_max| {
         (1..=bytes_max).contains(&name.len())
             && name.trim() == name

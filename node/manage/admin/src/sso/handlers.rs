@@ -13,15 +13,13 @@ use tollbook_base::times::time;
 use tollbook_identity::oauth::provider::Provider;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_oauth::error::OAuthError;
-use tollbook_state::command::RELEASE_1_1;
-use tollbook_state::command::{OAUTH, OAuthCommand, SignInEnd, SignInId};
+use tollbook_state::command::{OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::errors::TeamFault;
 use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
 
 use super::operations;
-use crate::change::checks;
 use crate::change::keys::KeysNeeded;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::policies::fit::{GivenPolicy, Unlisted, check_grants};
 use crate::web::guard::Actor;
 use crate::web::paging::{self, PageParams};
@@ -84,7 +82,6 @@ pub(crate) async fn apply(
                 return Err(AdminApiError::TeamRule(TeamFault::ForeignPolicy));
             }
             if server.upstream.is_hooks() {
-                checks::version(state, RELEASE_1_1)?;
                 servers::hooks::check_assigned_policy(state, server.id, &rule.policy)?;
             }
         }
@@ -185,7 +182,6 @@ pub(crate) async fn allow(
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, OAUTH)?;
     let name = context.replica.read(|state| users::operations::name_to_change(state, &name))?;
     let allow = OAuthCommand::OwnerAllow { actor: admin.0.clone(), owner: name.clone() };
     let title = format!("allow user {name} to sign in");

@@ -3,11 +3,9 @@
 use serde_json::{Value, json};
 
 use tollbook_state::command::OAuthCommand;
-use tollbook_state::command::RELEASE_1_1;
 use tollbook_state::command::TeamCommand;
 
 use super::operations;
-use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::declarative::plan::Planner;
 use crate::web::problem::AdminApiError;
@@ -27,9 +25,7 @@ impl Planner<'_> {
         for (at, rule) in rules.grants.iter().enumerate() {
             let path = ["sso", "grants", &at.to_string(), "server"];
             self.server(&path, &rule.server);
-            if self.is_hooks(&rule.server) {
-                self.at(&path, checks::version(self.state, RELEASE_1_1));
-            }
+
             self.policy(&["sso", "grants", &at.to_string(), "policy"], &rule.policy);
         }
         for (at, rule) in rules.roles.iter().enumerate() {

@@ -5,7 +5,7 @@ use serde_json::json;
 use tollbook_api::PlanItem;
 use tollbook_control::doctor::teams::redacts_what_guardrails_check;
 use tollbook_state::State;
-use tollbook_state::command::{GuardrailScope, RELEASE_1_2, ServerId, TeamObject, TeamReach};
+use tollbook_state::command::{GuardrailScope, ServerId, TeamObject, TeamReach};
 
 use crate::change::checks::listed;
 use crate::declarative::items::compared;
@@ -118,8 +118,6 @@ fn of_policy(state: &State, name: &str, moved: &[TeamObject], to: Option<&str>) 
         } else {
             None
         },
-        (!marks.is_empty() && state.version() < RELEASE_1_2)
-            .then(|| "it no longer finds its marks, because a node is not upgraded yet".to_owned()),
         (!left.is_empty()).then(|| format!("it no longer shares new marks with {left}")),
         (!policy.limits.is_empty()).then(|| "its counters begin at 0".to_owned()),
         policy.text.contains("\"sets\"").then(|| "it uses other sets of known values".to_owned()),

@@ -3,8 +3,8 @@
 use tollbook_api::{Team, TeamConfig, TeamMove};
 use tollbook_control::inherited::{self, InheritedReach};
 use tollbook_state::command::{
-    AccessCommand, Command, GuardrailScope, RELEASE_1_1, RELEASE_2_0, ReachOrigin, TeamCapture,
-    TeamCommand, TeamObject, TeamReach,
+    AccessCommand, Command, GuardrailScope, RELEASE_2_0, ReachOrigin, TeamCapture, TeamCommand,
+    TeamObject, TeamReach,
 };
 use tollbook_state::errors::TeamFault;
 use tollbook_state::{State, is_name_of_team, is_team_name};
@@ -40,7 +40,6 @@ pub(crate) fn put(
     name: &str,
     config: &TeamConfig,
 ) -> Result<Command, AdminApiError> {
-    checks::version(state, RELEASE_1_1)?;
     if !is_team_name(name) {
         return Err(AdminApiError::Team(TEAM_NAME_RULE.to_owned()));
     }
@@ -162,7 +161,6 @@ pub(crate) fn objects_to_move(
     state: &State,
     asked: &TeamMove,
 ) -> Result<Vec<TeamObject>, AdminApiError> {
-    checks::version(state, RELEASE_1_1)?;
     let to = asked.to.as_deref();
     to.map_or(Ok(()), |team| check_exists(state, team))?;
     let mut objects = Vec::new();

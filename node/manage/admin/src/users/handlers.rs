@@ -10,8 +10,7 @@ use http::StatusCode;
 use tollbook_api::{self as api, Owner, OwnerRemoved, UserChanged, UserRename};
 use tollbook_state::command::ServerId;
 use tollbook_state::command::{
-    Account, AdminCommand, CHANGE_SETS, Command, Micros, SetHolder, SsoUser, User, VAULT,
-    VaultCommand,
+    Account, AdminCommand, Command, Micros, SetHolder, SsoUser, User, VaultCommand,
 };
 use tollbook_state::is_unknown_claim;
 use tollbook_state::{
@@ -20,7 +19,7 @@ use tollbook_state::{
 use tollbook_upstream::stdio::has_separate_homes;
 
 use super::operations;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::credentials::handlers::shown;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
@@ -33,7 +32,6 @@ pub(crate) async fn rename(
     Path(from): Path<String>,
     JsonBody(UserRename { name }): JsonBody<UserRename>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, CHANGE_SETS)?;
     respond::catch_up(&context).await?;
     let from = context.replica.read(|state| operations::name_to_change(state, &from))?;
     let unknown = || AdminApiError::OwnerUnknown { name: from.clone() };
@@ -133,7 +131,6 @@ pub(crate) async fn remove(
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
 ) -> Result<Response, AdminApiError> {
-    check_version(&context, VAULT)?;
     respond::catch_up(&context).await?;
     let name = context.replica.read(|state| operations::name_to_change(state, &name))?;
     let names = context.replica.read(|state| Some(state.user_named(&name)?.names.clone()));

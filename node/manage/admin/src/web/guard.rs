@@ -21,6 +21,7 @@ use hyper_util::service::TowerToHyperService;
 
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::State as ClusterState;
+use tollbook_state::command::MIN_SERVING_VERSION;
 use tollbook_state::command::{Permission, RoleAssignment, Ticket, TicketHolder, TokenHash};
 
 use super::problem::{AccessRefusal, AdminApiError};
@@ -29,6 +30,7 @@ use super::team_choice;
 use super::team_choice::TeamUse;
 pub(crate) use super::team_choice::require;
 use crate::AdminContext;
+use crate::change::checks;
 use crate::console::sessions::{self, AdminCredential};
 use crate::roles::sso_roles;
 
@@ -42,6 +44,9 @@ const STREAM_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The actor of a request's changes: a user's name, or the public ID of a node's `admin.token`.
 #[derive(Clone, Debug)]
 pub(crate) struct Actor(pub(crate) String);
+
+/// The beginning of the paths for the status and the membership of the cluster.
+const CLUSTER_ROUTES: &str = "/api/v1/cluster";
 
 /// What the middleware of one route needs.
 pub(crate) struct RouteGuard {
@@ -63,10 +68,15 @@ pub(crate) async fn require_admin_auth(
     let needed = guard.needed;
     let named = team_choice::named(request.headers());
     let identified = identify(&context, request.method(), request.headers());
+    // These work at any cluster version, or one lost member would block an upgrade for ever.
+    let is_about_members = request.uri().path().starts_with(CLUSTER_ROUTES);
     let admitted = async {
         let (bearer, session) = identified?;
         let (admin, staff) = authenticate(&context, &bearer, needed).await?;
         let team = team_choice::choose(&context, staff.as_ref(), needed, guard.teams, named?)?;
+        if !is_about_members {
+            context.replica.whole().read(|state| checks::version(state, MIN_SERVING_VERSION))?;
+        }
         Ok::<_, AdminApiError>((admin, staff, team, bearer, session))
     };
     let mut response = match admitted.await {

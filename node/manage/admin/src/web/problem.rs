@@ -472,12 +472,6 @@ pub(crate) enum AdminApiError {
     LockUnknown(String),
     #[error("no lost marks have the name `{}`; see `tollbook status`", .0.escape_debug())]
     MarkNotLost(String),
-    #[error(
-        "no lock was placed, because node `{}` runs a version without locks; stop an agent with \
-         `tollbook grant revoke`, or upgrade that node",
-        node.as_deref().unwrap_or("?")
-    )]
-    LockTooOld { node: Option<String> },
     #[error("{0}")]
     Set(String),
     #[error("nothing was added: {}", .0.first().map_or("", |first| &first.message))]

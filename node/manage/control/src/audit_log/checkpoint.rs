@@ -18,7 +18,7 @@ use tollbook_audit::note::VerifierKey;
 use tollbook_audit::tile::TILE_HEIGHT;
 use tollbook_audit::trust;
 use tollbook_raft::{ClusterView, CosignOptions, LinkError, NodeId, cosigner};
-use tollbook_state::command::{Command, EVIDENCE};
+use tollbook_state::command::Command;
 use tollbook_state::{CommandResult, MemberRole, Pruned, State, Topic, TreeHead};
 
 use crate::audit_log::AuditLog;
@@ -67,8 +67,7 @@ pub async fn seal_regularly(audit_log: Arc<AuditLog>) {
 
 /// Once a day, records how many audit records each grant has.
 async fn count_records(audit_log: &AuditLog) {
-    let due = |state: &State| state.version() >= EVIDENCE && state.census_is_due();
-    while audit_log.cluster.status().leads && audit_log.cluster.read(due) {
+    while audit_log.cluster.status().leads && audit_log.cluster.read(State::census_is_due) {
         if let Err(error) = audit_log.cluster.commit(&Command::Census).await {
             tracing::warn!(%error, "cannot commit the per-grant record counts");
             return;

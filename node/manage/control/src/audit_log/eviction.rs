@@ -13,7 +13,7 @@ use tollbook_audit::dir::{self, PruneError};
 use tollbook_audit::payload::{first_needed_file, payload_files};
 use tollbook_audit::{Head, Micros};
 use tollbook_evidence::calls::remove_pruned_summaries;
-use tollbook_state::command::{CUSTODY, Evicted, ExportCommand};
+use tollbook_state::command::{Evicted, ExportCommand};
 use tollbook_state::{CommandResult, Pruned, State};
 use tollbook_upstream::with_causes;
 
@@ -88,7 +88,7 @@ async fn propose(audit_log: &AuditLog) -> EvictionResult<()> {
     }
     let (is_possible, from, previous) = cluster.read(|state| {
         (
-            state.version() >= CUSTODY && !state.directory.is_import_due(),
+            !state.directory.is_import_due(),
             state.log.local_boundary().map_or(0, |boundary| boundary.before),
             state.log.evicted().map(|evicted| evicted.catalog),
         )

@@ -21,8 +21,8 @@ use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CaCertificate, CertError, CommitError, Fingerprint, LinkError,
     Members, NodeId, PeerRequestHandler, QuicError, cluster_id,
 };
+use tollbook_state::CommandResult;
 use tollbook_state::command::{CaRotationStep, RecoveryCommand};
-use tollbook_state::{CommandResult, State};
 
 use crate::cluster::rpc::marked;
 use crate::cluster::status::NodeStatusProbe;

@@ -26,7 +26,7 @@ use tollbook_raft::{
     Authority, CERTIFICATE_LIFE, CertError, Fingerprint, JoinError, JoinHook, MemberChange,
     Members, NodeId, Peer, PeerIdentity, PeerKey, ProvedKey, Replica, ask_to_join, cluster_id,
 };
-use tollbook_state::command::{Command, Join, JoinTokenId, MAX_CLUSTER_VERSION, VAULT};
+use tollbook_state::command::{Command, Join, JoinTokenId, MAX_CLUSTER_VERSION};
 use tollbook_state::{CommandResult, JoinRefusal, State};
 
 use crate::cluster::join_token::Invitation;
@@ -374,7 +374,7 @@ async fn let_in(
     let learner = MemberChange::AddLearner { node: NodeId::from(number), peer };
     entrance.members.change(learner).await.map_err(|error| format!("{error}{ASK_AGAIN}"))?;
     tracing::info!(node = number, %from, "a node joined as a learner");
-    welcome(entrance, number, speaks, &proved).map_err(|error| format!("{error}{ASK_AGAIN}"))
+    welcome(entrance, number, &proved).map_err(|error| format!("{error}{ASK_AGAIN}"))
 }
 
 fn prove(public: &str, proof: &str, signed: &[u8]) -> Result<ProvedKey, String> {
@@ -414,13 +414,12 @@ const fn refused(refusal: JoinRefusal) -> &'static str {
 fn welcome(
     entrance: &JoinService,
     number: u32,
-    speaks: u16,
     key: &ProvedKey,
 ) -> Result<JoinAcceptedMessage, Box<dyn std::error::Error + Send + Sync>> {
     let origin = entrance.identity.config.cluster.origin.clone();
     let authority = entrance.identity.dir.authority(&origin)?;
     let seal = entrance.identity.dir.seal_keys()?.into_iter().next();
-    let seal = if speaks >= VAULT { seal } else { None };
+
     let now = entrance.identity.clock.wall();
     let certificate = authority.issue(number.into(), key, now, CERTIFICATE_LIFE)?;
     let log_key = entrance.replica.read(crate::log_key_store::current);

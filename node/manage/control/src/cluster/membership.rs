@@ -97,17 +97,21 @@ pub async fn promote_self(identity: Arc<Identity>, members: Members, stopping: C
 /// next connection; nothing is restarted.
 pub async fn renew_certificate(identity: Arc<Identity>, stopping: CancellationToken) {
     loop {
-        let left = identity.quic.expires().0.saturating_sub(identity.clock.wall().0);
-        if Duration::from_micros(left) < CERTIFICATE_LIFE / 3
-            && let Err(error) = renew(&identity)
-        {
-            tracing::error!(%error,
-                "cannot renew the peer certificate; other nodes will reject it");
-        }
+        renew_certificate_if_due(&identity);
         let pause = tokio::time::sleep(RENEWAL_CHECK_EVERY);
         if stopping.run_until_cancelled(pause).await.is_none() {
             return;
         }
+    }
+}
+
+/// Renews this node's certificate if less than a third of its life is left.
+pub fn renew_certificate_if_due(identity: &Identity) {
+    let left = identity.quic.expires().0.saturating_sub(identity.clock.wall().0);
+    if Duration::from_micros(left) < CERTIFICATE_LIFE / 3
+        && let Err(error) = renew(identity)
+    {
+        tracing::error!(%error, "cannot renew the peer certificate; other nodes will reject it");
     }
 }
 

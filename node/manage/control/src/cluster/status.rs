@@ -102,7 +102,7 @@ pub struct NodeReport {
     /// The reasons why it is not ready for calls.
     #[serde(default)]
     pub not_ready: Vec<String>,
-    /// Its settings that should be the same on all nodes. Empty from older versions.
+    /// Its settings that should be the same on all nodes.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// When a backup was last made from it, in microseconds since 1970.

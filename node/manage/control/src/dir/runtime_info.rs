@@ -12,7 +12,7 @@ const LAST_BACKUP: &str = "last-backup";
 
 impl Dir {
     /// The certificates, in DER, by which commands recognise the running node. They can differ from
-    /// the configured file, which may have been replaced or broken since. Empty for an older node.
+    /// the configured file, which may have been replaced or broken since.
     pub fn certificates(&self) -> Result<Vec<Vec<u8>>, DirError> {
         let text = read_if_there(&self.path(CERTIFICATES))?.unwrap_or_default();
         Ok(text.lines().filter_map(unhex_all).collect())

@@ -56,7 +56,7 @@ pub(super) async fn probe(
         Some(mark) if mark == own_mark => ProbeResult::Works,
         Some(_) => failed("another cluster responds"),
         None if status.is_server_error() => failed(&format!("it responds with {status}")),
-        // A node of an earlier release sends no mark, and a proxy may respond by itself.
+        // A proxy may respond by itself, or remove the header.
         None if status == StatusCode::OK => {
             ProbeResult::Unknown(format!("{url}/readyz responds, but does not name its cluster"))
         }

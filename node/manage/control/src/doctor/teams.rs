@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use tollbook_audit::text_files::without_mark;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
 use tollbook_policy::redacts_before_check;
 use tollbook_state::command::TeamCapture;
@@ -71,7 +72,7 @@ fn redacts_for(policy: &Policy, checking: &[Json]) -> bool {
 
 /// `None` for a policy without this word, which spares parsing most.
 fn parsed(policy: &Policy, word: &str) -> Option<Json> {
-    let text = Some(policy.text.trim_start_matches('\u{feff}')).filter(|it| it.contains(word))?;
+    let text = Some(without_mark(&policy.text)).filter(|it| it.contains(word))?;
     parse(text.to_owned(), &ProfileLimits::CALL).ok()
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use tollbook_gate::day_keys;
 use tollbook_gate::gateway::Gateway;
 use tollbook_raft::Members;
-use tollbook_state::command::{Command, SEALED_DAY_KEYS};
+use tollbook_state::command::Command;
 use tollbook_state::{GATEWAY_ACTOR, State, limits};
 use tollbook_upstream::vault::VaultError;
 
@@ -42,8 +42,7 @@ pub async fn seal_all(vault: &Vault, members: &Members) -> Result<(), RotateErro
     let replica = vault.replica();
     let next =
         |state: &State| Vec::from_iter(state.day_keys.iter_plain().take(limits::DAY_KEYS_PUT));
-    while replica.read(State::version) >= SEALED_DAY_KEYS
-        && let plain = replica.read(next)
+    while let plain = replica.read(next)
         && !plain.is_empty()
     {
         let generation = vault.begin_payloads(members, GATEWAY_ACTOR).await?;

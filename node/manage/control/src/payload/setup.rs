@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_gate::gateway::Gateway;
-use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, PAYLOADS};
+use tollbook_state::command::{CaptureLevel, CaptureSetting, Command};
 use tollbook_state::{GATEWAY_ACTOR, State};
 
 use super::day_key_encryption;
@@ -72,9 +72,7 @@ impl CaptureSetup {
 
     async fn step(&self) -> Result<(), RotateError> {
         let Gateway { replica, members, .. } = &*self.gateway;
-        if replica.read(State::version) < PAYLOADS {
-            return Ok(());
-        }
+
         if let Some(setting) = replica.read(|state| self.first_setting(state)) {
             let put = Command::CapturePut { actor: GATEWAY_ACTOR.to_owned(), setting };
             replica.commit(&put).await?;
@@ -126,11 +124,13 @@ fn is_new(state: &State) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{CaptureLevel, Duration, PAYLOADS, for_replay};
+    use tollbook_state::command::RELEASE_1_2;
+
+    use super::{CaptureLevel, Duration, for_replay};
 
     #[test]
     fn an_upgraded_cluster_keeps_its_replay_retention_and_captures_no_more() {
-        let setting = for_replay(Duration::from_hours(1), PAYLOADS);
+        let setting = for_replay(Duration::from_hours(1), RELEASE_1_2);
         assert_eq!(setting.level, CaptureLevel::None);
         assert_eq!(setting.retention_us, 3_600_000_000);
     }

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use tollbook_gate::payload::{PayloadSecret, PayloadSecrets};
 use tollbook_raft::Members;
 use tollbook_state::command::{Command, VaultCommand};
-use tollbook_state::{GATEWAY_ACTOR, State, payload_secret, sealed_by};
+use tollbook_state::{GATEWAY_ACTOR, payload_secret, sealed_by};
 use tollbook_upstream::vault::{SealContext, VaultError};
 
 use super::{RotateError, Vault, rotate};

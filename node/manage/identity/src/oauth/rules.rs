@@ -15,8 +15,8 @@ use tollbook_control::config::read_duration;
 use tollbook_oauth::client::check_parameters;
 use tollbook_oauth::discovery::lists;
 use tollbook_oauth::fetch::is_network;
-use tollbook_state::command::{CHANGE_SETS, IDENTITY, OAUTH, OAUTH_OPTIONS, StaffRole};
-use tollbook_state::command::{FurtherRole, RELEASE_1_1, RELEASE_1_2, RELEASE_2_0};
+use tollbook_state::command::FurtherRole;
+use tollbook_state::command::StaffRole;
 use tollbook_state::limits;
 use tollbook_upstream::secret::Reference;
 
@@ -35,9 +35,6 @@ pub struct Rules {
     /// The first rule that matches a user gives them their admin role.
     #[serde(default)]
     pub roles: Vec<RoleRule>,
-    /// Older nodes cannot read the field, even if its list is empty.
-    #[serde(skip)]
-    has_roles_field: bool,
     #[serde(default = "hours::<1>", deserialize_with = "duration")]
     pub access: Duration,
     #[serde(default = "hours::<720>", deserialize_with = "duration")]
@@ -193,8 +190,7 @@ impl Rules {
 
     /// Parses and validates a document. Does not check that its servers and policies exist.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        let mut rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
-        rules.has_roles_field = serde_json::from_str::<Value>(text)?.get("roles").is_some();
+        let rules: Self = serde_json::from_str(text).map_err(|error| explain(text, error))?;
         let check = |holds: bool, member, wanted| {
             if holds { Ok(()) } else { Err(RulesError::Value { member, wanted }) }
         };
@@ -254,26 +250,9 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The lowest cluster version at which every node can read this document.
-    pub fn cluster_version(&self) -> u16 {
-        if self.team_groups.iter().flat_map(BTreeMap::values).flatten().any(|it| it == "*") {
-            RELEASE_2_0
-        } else if self.team_groups.is_some() {
-            RELEASE_1_2
-        } else if self.roles.iter().any(RoleRule::adds_up)
-            || self.grants.iter().any(|rule| rule.request.is_some())
-        {
-            RELEASE_1_1
-        } else if self.provider.claims.is_some() {
-            IDENTITY
-        } else if self.has_roles_field {
-            let versions = self.roles.iter().map(|rule| rule.role.version());
-            versions.fold(CHANGE_SETS, u16::max)
-        } else if self.provider.missing_groups.is_some() || self.provider.trust_email.is_some() {
-            OAUTH_OPTIONS
-        } else {
-            OAUTH
-        }
+    /// Whether `team_groups` has `*`, which nodes of 1.2.0 take for the name of a group.
+    pub fn lets_a_team_reach_everyone(&self) -> bool {
+        self.team_groups.iter().flat_map(BTreeMap::values).flatten().any(|it| it == "*")
     }
 
     /// Additional checks for a new document. One that an earlier release stored need not pass them.

@@ -10,7 +10,7 @@ use url::Url;
 
 use tollbook_gate::inbound::is_aggregate_path;
 use tollbook_gate::listen::ALL_SERVERS;
-use tollbook_state::command::{GRANT_PARTS, RELEASE_1_1, ServerId};
+use tollbook_state::command::ServerId;
 
 use super::client_auth::client_hash;
 use super::clients::is_loopback;
@@ -173,9 +173,7 @@ impl AuthorizationServer {
     pub(super) fn hooks_server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| {
             let server = state.servers.by_name(name)?;
-            if state.version() < RELEASE_1_1 {
-                return None;
-            }
+
             server.upstream.is_hooks().then_some(server.id)
         })
     }
@@ -230,7 +228,7 @@ impl AuthorizationServer {
 
     pub(super) fn server_id(&self, name: &str) -> Option<ServerId> {
         self.broker.store.replica.read(|state| match name {
-            EVERY_SERVER => (state.version() >= GRANT_PARTS).then_some(ServerId::ALL),
+            EVERY_SERVER => Some(ServerId::ALL),
             _ => Some(state.servers.by_name(name).filter(|it| !it.upstream.is_hooks())?.id),
         })
     }

@@ -12,7 +12,7 @@ use hyper_util::service::TowerToHyperService;
 use url::Url;
 
 use tollbook_state::CommandResult;
-use tollbook_state::command::{CHANGE_SETS, CONSOLE, ConsoleCommand, ServerId, TicketHolder};
+use tollbook_state::command::{ConsoleCommand, ServerId, TicketHolder};
 
 use super::clients::{is_loopback, not_allowed};
 use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
@@ -66,14 +66,7 @@ impl AuthorizationServer {
     ) -> SsoRouteResult {
         let provider = self.broker.provider()?;
         let text = asked.get("redirect_uri").unwrap_or_default();
-        if self.broker.store.replica.read(|state| {
-            state.version()
-                < if matches!(own, BuiltinClient::Login) { CHANGE_SETS } else { CONSOLE }
-        }) {
-            return Err(Rejected::request(
-                "a node runs a version that is too old for this; upgrade all nodes",
-            ));
-        }
+
         let redirect = Url::parse(text).ok().filter(|url| match own {
             BuiltinClient::Access => text == self.broker.url("/me/"),
             BuiltinClient::Login => {

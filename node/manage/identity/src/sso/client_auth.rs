@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::issuers::VerifiedJwt;
-use tollbook_state::command::{IssuerUse, SENDERS, SenderCommand, UsedProof};
-use tollbook_state::{Micros, State};
+use tollbook_state::Micros;
+use tollbook_state::command::{IssuerUse, SenderCommand, UsedProof};
 use tollbook_tokens::fault::JwtFault;
 use tollbook_tokens::jwt::UnverifiedJwt;
 
@@ -221,9 +221,7 @@ impl AuthorizationServer {
         rejected: fn(&str) -> Rejected,
     ) -> Result<(), Rejected> {
         let store = &self.broker.store;
-        if store.replica.read(State::version) < SENDERS {
-            return Err(rejected("a node is too old for it; upgrade all nodes"));
-        }
+
         let latest = store.now().0 / 1_000_000 + ASSERTION_SECONDS_MAX + CLOCK_SKEW_SECONDS;
         let expires = claims.get("exp").and_then(Value::as_u64);
         let both = claims.get("jti").zip(expires.filter(|it| *it <= latest));

@@ -4,7 +4,7 @@ use http::StatusCode;
 use http::request::Parts;
 
 use tollbook_state::State;
-use tollbook_state::command::{RELEASE_1_1, ScimCommand, ScimId, ScimRefusal};
+use tollbook_state::command::{ScimCommand, ScimId, ScimRefusal};
 use tollbook_state::limits::{SCIM_NAME_BYTES, SCIM_REASON_BYTES};
 
 use super::{ScimService, path_of};
@@ -58,9 +58,7 @@ impl ScimService {
             time: replica.now(),
         };
         tracing::warn!(refusal.request, refusal.name, refusal.reason, "a SCIM write was refused");
-        if replica.read(State::version) >= RELEASE_1_1 {
-            self.commit(ScimCommand::Refuse(refusal), "").await?;
-        }
+        self.commit(ScimCommand::Refuse(refusal), "").await?;
         Ok(())
     }
 

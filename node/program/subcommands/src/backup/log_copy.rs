@@ -53,7 +53,7 @@ pub(crate) fn update(
     }
     // Only a pruned log needs tiles to be verified.
     if first > Some(0) {
-        write_tiles(root, &parts, None, end)?;
+        write_tiles(root, &parts, end)?;
     }
     Ok(())
 }

@@ -251,13 +251,10 @@ pub(super) fn announce(step: &str) {
 
 /// Tells the node, so that `status` and `doctor` know the age of the last backup.
 fn record_completion(client: &AdminClient) {
-    match client.send::<BackupRecorded>(Method::POST, &["backup", "completed"], &json!({})) {
-        Ok(_) => {}
-        // An older node has no such route.
-        Err(ClientError::Problem(problem)) if problem.status == 404 => {}
-        Err(error) => {
-            warn(&format!("the backup is complete, but the node could not record it: {error}"));
-        }
+    let recorded =
+        client.send::<BackupRecorded>(Method::POST, &["backup", "completed"], &json!({}));
+    if let Err(error) = recorded {
+        warn(&format!("the backup is complete, but the node could not record it: {error}"));
     }
 }
 

@@ -131,10 +131,9 @@ pub(super) fn server_endpoint(server: &api::Server) -> String {
     named.unwrap_or(&server.endpoint).clone()
 }
 
-/// A grant's endpoint for display: the server's name under `address`, which ends in `/mcp/`. An
-/// older node sends no `address`, and may not route by name.
+/// A grant's endpoint for display: the server's name under `address`, which ends in `/mcp/`.
 pub(super) fn endpoint(by_id: &str, address: &str, server: &str) -> String {
-    if address.is_empty() || !is_routable(server) {
+    if !is_routable(server) {
         return by_id.to_owned();
     }
     format!("{address}{server}/")

@@ -72,14 +72,6 @@ impl Template {
     pub(super) fn is_whole(&self) -> bool {
         self.0.len() == 1
     }
-
-    /// Whether versions that predate the credential store can read this template.
-    pub fn is_old(&self) -> bool {
-        match self.0.as_slice() {
-            [TemplatePart::From(reference)] => !reference.is_kept(),
-            _ => false,
-        }
-    }
 }
 
 fn shown(text: &str) -> Result<HeaderValue, HeaderError> {

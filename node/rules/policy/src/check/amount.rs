@@ -9,7 +9,7 @@ use crate::amount::{AmountReading, AmountTest};
 use crate::code;
 use crate::constant::number;
 use crate::json::Value;
-use crate::model::{Condition, LanguageVersion, Operator, Predicate};
+use crate::model::{Condition, Operator, Predicate};
 use crate::path::{Path, PathStep};
 
 /// The operators that compare amounts, with the orders for which each is true.
@@ -29,7 +29,6 @@ impl<'d> Checker<'d> {
         mut path: Path,
         [spelling, sum]: [Option<Value<'d>>; 2],
     ) -> Option<(Path, AmountReading)> {
-        self.needs(LanguageVersion::Release1_1);
         let mut reading = AmountReading::default();
         if let Some(spelling) = spelling {
             reading.is_string = self.word(spelling, "`as`", code::WORD, &[("decimal", true)])?;

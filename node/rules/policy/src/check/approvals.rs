@@ -11,7 +11,7 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits::{APPROVER_LISTS, APPROVER_NAMES, NAME_BYTES, WAIT_SECONDS};
-use crate::model::{ApproverKind, ApproverList, Ask, LanguageVersion};
+use crate::model::{ApproverKind, ApproverList, Ask};
 
 impl<'d> Checker<'d> {
     /// The number of approvers, with the field name that the rule uses for it. `people` is the
@@ -21,9 +21,6 @@ impl<'d> Checker<'d> {
         approvers: Option<Value<'d>>,
         approver_count: Option<Value<'d>>,
     ) -> Option<(&'static str, Value<'d>)> {
-        if approvers.is_some() {
-            self.needs(LanguageVersion::SecretsV2);
-        }
         if let (Some(_), Some(approver_count)) = (approvers, approver_count) {
             let message = "a rule cannot have both `approvers` and `people`".into();
             let help = "remove `people`, which is the older name of `approvers`".into();
@@ -47,12 +44,7 @@ impl<'d> Checker<'d> {
         let is_word = |word| name == "approvers" && place.is_str(word);
         let is_owner = is_word("owner");
         let is_client = is_word("client");
-        if is_owner || is_client || option.is_some() {
-            self.needs_known_values();
-        }
-        if is_client || approved_by.is_some() {
-            self.needs(LanguageVersion::Release1_1);
-        }
+
         self.controls_tools = true;
         let fault = format!("`{name}` requires `ask` in the same rule");
         let time = self.or_error(time, code::ASK, place, &fault)?;

@@ -36,7 +36,6 @@ impl<'d> Checker<'d> {
         let clear = clear.filter_map(|place| self.clear_path(place, &omitted)).collect();
         let tools = tools.map(|tools| self.audit_tools(tools, fields));
         let denied_bytes = denied_bytes.and_then(|bytes| {
-            self.needs(LanguageVersion::Locks);
             let fault = "`denied_bytes_per_day` must be a whole number of bytes";
             self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });
@@ -73,7 +72,6 @@ impl<'d> Checker<'d> {
         let mut all = OmittedKeys::new();
         let lists = tools.entries().filter_map(|(key, it)| Some((key.as_str()?, it.get("omit")?)));
         for (tool, list) in lists {
-            self.needs(LanguageVersion::Release1_1);
             for place in self.list(list, "`omit`") {
                 match self.path(place).as_ref().map(|path| &*path.steps) {
                     Some([PathStep::Key { folded, .. }]) => {

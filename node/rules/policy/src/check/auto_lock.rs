@@ -10,13 +10,11 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits::{AUTO_LOCKS, LOCK_DENIALS};
-use crate::model::LanguageVersion;
 
 const RULE: &str = "a rule of `auto_lock`";
 
 impl<'d> Checker<'d> {
     pub(super) fn auto_locks(&mut self, value: Value<'d>) -> Vec<AutoLock> {
-        self.needs(LanguageVersion::Locks);
         let rules = self.list(value, "`auto_lock`");
         if rules.len() > AUTO_LOCKS {
             let message = format!("`auto_lock` is over its limit of {AUTO_LOCKS} rules");

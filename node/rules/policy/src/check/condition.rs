@@ -14,7 +14,7 @@ use crate::finding::{SourceLocation, code, nearest};
 use crate::goregex::{GoRegexError, GoRegexErrorKind};
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::{Condition, LanguageVersion, Operator, Predicate, ToolRules};
+use crate::model::{Condition, Operator, Predicate, ToolRules};
 use crate::number::NumberReading;
 use crate::parsed::{ParsedLanguage, ParsedTest};
 use crate::path::{ARGUMENTS_ROOT, Path, PathFault, PathStep};
@@ -210,10 +210,7 @@ impl<'d> Checker<'d> {
             Operator::In => self.member(operator, value),
             Operator::NotIn => not(self.member(operator, value)),
             Operator::Exists => self.switch(operator, value).map(Predicate::Exists),
-            Operator::Integer => {
-                self.needs(LanguageVersion::Integer);
-                self.switch(operator, value).map(Predicate::Integer)
-            }
+            Operator::Integer => self.switch(operator, value).map(Predicate::Integer),
             Operator::Contains => self.contains(operator, value),
             Operator::NotContains => not(self.contains(operator, value)),
             Operator::Regex => self.regex(operator, value),
@@ -236,7 +233,7 @@ impl<'d> Checker<'d> {
         value: Value<'d>,
         is_on_root: bool,
     ) -> Option<Predicate> {
-        self.needs(LanguageVersion::ParsedConditions);
+        self.has_parsed_conditions = true;
         // A result can have any number of rows, so the parsing work would have no bound.
         if self.path_root != ARGUMENTS_ROOT {
             let fault = format!("`{}` can only test the arguments of a call", operator.name());

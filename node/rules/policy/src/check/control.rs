@@ -111,15 +111,9 @@ impl<'d> Checker<'d> {
 
     /// Notes the version of the language that a detector needs.
     fn detector(&mut self, detector: Detector) -> Detector {
-        self.needs(match detector {
-            Detector::Emails | Detector::Hidden | Detector::Secrets | Detector::Urls => {
-                LanguageVersion::Initial
-            }
-            Detector::SecretsV2 => LanguageVersion::SecretsV2,
-            Detector::Cards | Detector::Ibans => LanguageVersion::Release1_1,
-            Detector::CardsV2 | Detector::IbansV2 => LanguageVersion::Release1_2,
-            Detector::Redactions => LanguageVersion::Release2_0,
-        });
+        if detector == Detector::Redactions {
+            self.needs(LanguageVersion::Release2_0);
+        }
         detector
     }
 

@@ -9,7 +9,7 @@ use crate::finding::{Severity, code, nearest};
 use crate::json::{Kind, Value};
 use crate::limits;
 use crate::methods::{self, PatternFault};
-use crate::model::{DefaultAction, Document, LanguageVersion, Methods, Pattern, ToolRules};
+use crate::model::{DefaultAction, Document, Methods, Pattern, ToolRules};
 
 const FIELDS: [&str; 13] = [
     "version",
@@ -61,11 +61,10 @@ impl<'d> Checker<'d> {
             text.and_then(|text| self.text(text, name));
         }
         // Only `policy recommend` reads its content.
-        if let Some(generated) = generated {
-            self.needs(LanguageVersion::Release1_1);
-            if generated.kind() != Kind::Object {
-                self.wrong_type(generated, "`generated`", "an object");
-            }
+        if let Some(generated) = generated
+            && generated.kind() != Kind::Object
+        {
+            self.wrong_type(generated, "`generated`", "an object");
         }
         let actions = [("allow", DefaultAction::Allow), ("deny", DefaultAction::Deny)];
         let default = default
@@ -83,6 +82,7 @@ impl<'d> Checker<'d> {
             approver_lists: core::mem::take(&mut self.approver_lists),
             controls_tools: self.controls_tools,
             language: self.language,
+            has_parsed_conditions: self.has_parsed_conditions,
         }
     }
 

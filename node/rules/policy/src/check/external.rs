@@ -9,12 +9,11 @@ use crate::code;
 use crate::external::CheckPlan;
 use crate::json::Value;
 use crate::limits::{CHECKS_PER_CALL, LABEL_BYTES};
-use crate::model::{Find, LanguageVersion, RuleSubject, ToolRules};
+use crate::model::{Find, RuleSubject, ToolRules};
 use crate::path::PathStep;
 
 impl<'d> Checker<'d> {
     pub(super) fn check_name(&mut self, value: Value<'d>) -> Option<String> {
-        self.needs(LanguageVersion::Release1_1);
         self.controls_tools = true;
         let name = Some(self.text(value, "a check's name")?).filter(|name| is_label(name));
         let fault = format!("a check's name has 1 to {LABEL_BYTES} characters from `a-z 0-9 _ -`");

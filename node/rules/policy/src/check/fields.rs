@@ -20,6 +20,7 @@ use crate::model::{ApproverList, LanguageVersion};
 use crate::path::ARGUMENTS_ROOT;
 
 /// Validates one document and collects the findings.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the document")]
 pub(super) struct Checker<'d> {
     pub(super) findings: Findings<'d>,
     pub(super) rules: usize,
@@ -32,6 +33,7 @@ pub(super) struct Checker<'d> {
     /// Whether the policy uses any tool control field (see `control.rs`).
     pub(super) controls_tools: bool,
     pub(super) language: LanguageVersion,
+    pub(super) has_parsed_conditions: bool,
     /// The declared sets. An invalid one has been reported, and is `None`.
     pub(super) sets: BTreeMap<String, Option<SetDefinition>>,
     pub(super) marks: BTreeMap<String, Option<MarkDefinition>>,
@@ -55,6 +57,7 @@ impl<'d> Checker<'d> {
             finders: BTreeMap::new(),
             controls_tools: false,
             language: LanguageVersion::default(),
+            has_parsed_conditions: false,
             sets: BTreeMap::new(),
             marks: BTreeMap::new(),
             path_root: ARGUMENTS_ROOT,
@@ -77,7 +80,6 @@ impl<'d> Checker<'d> {
 
     pub(super) fn needs_known_values(&mut self) {
         self.controls_tools = true;
-        self.needs(LanguageVersion::KnownValues);
     }
 
     /// Reads an optional boolean field.

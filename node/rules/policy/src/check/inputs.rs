@@ -12,7 +12,7 @@ use crate::finding::{code, nearest};
 use crate::inputs::{WEEKDAYS, minute_of_day, time_zone};
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::{Condition, Input, InputCheck, InputTest, LanguageVersion, Operator, Predicate};
+use crate::model::{Condition, Input, InputCheck, InputTest, Operator, Predicate};
 use crate::path::{ARGUMENTS_ROOT, Path, PathStep};
 
 const PATHS: [&str; 6] = [
@@ -44,7 +44,6 @@ impl<'d> Checker<'d> {
     /// A zone that this build does not know is an error only in a new policy. A stored policy must
     /// still load, and its time is then unknown.
     pub(super) fn time_zone(&mut self, value: Value<'d>) -> Option<TimeZone> {
-        self.needs(LanguageVersion::Inputs);
         self.has_time_zone = true;
         let name = self.text(value, "`time_zone`")?;
         let zone = time_zone(&name);
@@ -63,7 +62,6 @@ impl<'d> Checker<'d> {
     }
 
     fn input(&mut self, value: Value<'d>, what: &str) -> Option<Input> {
-        self.needs(LanguageVersion::Inputs);
         let text = self.text(value, what)?;
         let length = text.len();
         let most = limits::PATH_BYTES;

@@ -9,11 +9,9 @@ use crate::code;
 use crate::json::{Kind, Value};
 use crate::limits::{LABEL_BYTES, MARK_SECONDS, MARK_VALUES, MARKS};
 use crate::marks::{MarkDefinition, MarkKind, MarkPlan, split_at_array};
-use crate::model::LanguageVersion;
 
 impl<'d> Checker<'d> {
     pub(super) fn declare_marks(&mut self, value: Value<'d>) {
-        self.needs(LanguageVersion::Release1_1);
         self.controls_tools = true;
         if value.kind() != Kind::Object {
             return self.wrong_type(value, "`marks`", "an object of names and their settings");

@@ -11,8 +11,8 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::Value;
 use crate::limits;
+use crate::model::RuleSubject;
 use crate::model::{Amount, Condition, Limit, Predicate, Rule, Scope, ToolRules, Window};
-use crate::model::{LanguageVersion, RuleSubject};
 use crate::number::{INTEGER_MAX, NumberReading};
 use crate::path::{Path, PathStep};
 
@@ -235,7 +235,6 @@ impl<'d> Checker<'d> {
     }
 
     fn limit_conditions(&mut self, list: Value<'d>) -> Vec<Condition> {
-        self.needs(LanguageVersion::Release1_2);
         let listed = self.filled_list(list, "`conditions`").into_iter();
         let conditions = listed.filter_map(|value| {
             let condition = self.condition(value, false)?;

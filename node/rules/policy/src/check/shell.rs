@@ -68,11 +68,11 @@ impl<'d> Checker<'d> {
         if rule.flags.iter().any(Synopsis::is_wrapper) {
             self.needs(LanguageVersion::Release2_0);
         }
-        if flags.is_some() || rule.blocked.iter().any(BlockedCommand::has_later_form) {
-            self.needs(LanguageVersion::Release1_2);
+        if flags.is_none() {
+            rule.blocked.iter().any(BlockedCommand::has_later_form);
         }
-        if blocked.or(expand).is_some() || rule.commands.iter().any(Synopsis::modifies_cwd) {
-            self.needs(LanguageVersion::Release1_1);
+        if blocked.or(expand).is_none() {
+            rule.commands.iter().any(Synopsis::modifies_cwd);
         }
         self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));
         self.shell_entries(read_only, "`read_only`", |text| Ok(rule.read_only.add(text)?));
@@ -128,7 +128,6 @@ impl<'d> Checker<'d> {
         }
         let mut compile = |pattern: Value<'d>| {
             if pattern.kind() == Kind::Object {
-                self.needs(LanguageVersion::Release1_2);
                 return Some(ShellPattern::Sql(Box::new(self.sql(pattern)?)));
             }
             self.text(pattern, "a pattern")?;

@@ -35,16 +35,15 @@ fn a_tools_fields_come_before_the_sections_and_capture_before_the_level() {
 }
 
 #[test]
-fn only_capture_and_required_need_an_upgraded_cluster() {
-    for (audit, names, captures) in [
-        ("{}", false, false),
-        (r#"{"tools":{"t":{"level":"sealed"}}}"#, false, true),
-        (r#"{"tools":{"t":{"capture":"none"}}}"#, true, false),
-        (r#"{"required":false}"#, true, false),
-        (r#"{"required":true}"#, true, true),
+fn a_policy_knows_whether_it_captures() {
+    for (audit, captures) in [
+        ("{}", false),
+        (r#"{"tools":{"t":{"level":"sealed"}}}"#, true),
+        (r#"{"tools":{"t":{"capture":"none"}}}"#, false),
+        (r#"{"required":false}"#, false),
+        (r#"{"required":true}"#, true),
     ] {
-        let policy = load(&policy(audit));
-        assert_eq!((policy.uses_capture_fields(), policy.captures()), (names, captures), "{audit}");
+        assert_eq!(load(&policy(audit)).captures(), captures, "{audit}");
     }
 }
 

@@ -2,8 +2,7 @@
 //! decisions are in `corpus/inputs.jsonl`.
 
 use tollbook_policy::{
-    CallerClaims, Counters, Direction, IndeterminateReason, LanguageVersion, LocalTime, Pin, check,
-    diff,
+    CallerClaims, Counters, Direction, IndeterminateReason, LocalTime, Pin, check, diff,
 };
 
 use crate::common::{document, load};
@@ -48,7 +47,6 @@ fn a_zone_that_this_build_lacks_is_refused_when_new_and_unknown_when_stored() {
     let text = text.replace("Berlin", "Atlantis");
     assert!(check(&text).is_err());
     let stored = tollbook_policy::load(&text).unwrap();
-    assert_eq!(stored.language(), LanguageVersion::Inputs);
     assert_eq!(stored.local_time(1_779_926_400_000_000), None);
     let trace = stored.trace("t", None, &Counters::new());
     let rule = trace.steps.iter().flat_map(|step| &step.rules).next();

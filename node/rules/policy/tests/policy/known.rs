@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use tollbook_policy::ValueKind::{Account, Email, Host, Id};
-use tollbook_policy::{Counters, Direction, LanguageVersion, Pin, Policy, check, diff, layout};
+use tollbook_policy::{Counters, Direction, Pin, Policy, diff, layout};
 
 use crate::common::{document, load};
 
@@ -259,25 +259,5 @@ fn no_new_way_into_a_set_or_past_an_approver_counts_as_tightening() {
     let shared = text(&asking(&[when("args.to", "not_known", "all")]));
     for other in [text(&json!({})), shared.replace("true", "false")] {
         assert_eq!(directions(&other, &shared), [Direction::Changes]);
-    }
-}
-
-#[test]
-fn each_new_field_needs_the_new_language_version() {
-    let condition = when("args.a[*]", "eq", 1);
-    for tool in [
-        json!({"wrap": false}),
-        json!({"remember": []}),
-        json!({"deny_if": [{"ask": "1h"}]}),
-        json!({"deny_if": [{"conditions": [condition], "each": "args.a[*]"}]}),
-        json!({"deny_if": [{"conditions": [condition], "ask": "1h", "wait": "1s"}]}),
-        json!({"deny_if": [{"conditions": [condition], "ask": "1h", "approvers": "owner"}]}),
-        asking(&[when("args.a", "not_path_in", ["/a"])]),
-        limited(json!({"max": 1, "ask": "1h"})),
-        limited(json!({"max": 1, "decimals": 0})),
-        limited(json!({"max": 1, "increment_bytes": "args"})),
-    ] {
-        let policy = check(&json!({"version": "1", "tools": {"a": tool}}).to_string()).unwrap();
-        assert_eq!(policy.language(), LanguageVersion::KnownValues, "{tool}");
     }
 }

@@ -2,9 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{
-    Counters, Direction, LanguageVersion, Policy, check, diff, limits, only_restricts,
-};
+use tollbook_policy::{Counters, Direction, Policy, check, diff, limits, only_restricts};
 
 use crate::common::{document, load};
 
@@ -70,7 +68,6 @@ fn false_and_indeterminate_both_deny_or_ask_and_name_the_part() {
             (text("deny_if", &asking), ["allow", "ask", "ask"]),
         ] {
             let policy = load(&policy);
-            assert_eq!(policy.language(), LanguageVersion::ParsedConditions);
             let [within, outside, unparsed] = texts.map(|it| decide(&policy, &json!({"x": it})));
             assert_eq!([within.0, outside.0, unparsed.0], wanted);
             assert!(within.1.is_empty() && outside.1.contains("other") && !unparsed.1.is_empty());

@@ -4,8 +4,7 @@ use smol_str::{SmolStr, ToSmolStr as _};
 
 use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
 use tollbook_state::command::{
-    CLIENT_VIEWS, Command, Intent, IntentField, IntentFrom, LOCKS, NotCaptured, RELEASE_1_1,
-    RELEASE_2_0, SENDERS, SenderEvidence,
+    Command, Intent, IntentField, IntentFrom, NotCaptured, RELEASE_2_0, SenderEvidence,
 };
 use tollbook_state::limits::PAYLOAD_BYTES;
 
@@ -46,7 +45,7 @@ pub(super) fn command(
             controls.push(std::mem::take(ruled.controls()));
             fields.extend(ruled.option_fields(call.id()));
         }
-        if evidence.counts_if_denied && version >= LOCKS {
+        if evidence.counts_if_denied {
             let least = if evidence.keeps_default_budget { DENIED_BYTES_PER_DAY } else { 0 };
             let budget = decided.denied_bytes_per_day.max(least);
             fields.push(IntentField::DeniedBudget(call.id(), budget));
@@ -58,9 +57,7 @@ pub(super) fn command(
             missing.extend(why_missing(&payload));
             fields.push(IntentField::Payload(call.id(), payload));
         }
-        if let Some(context) = call.context()
-            && version >= CLIENT_VIEWS
-        {
+        if let Some(context) = call.context() {
             fields.push(IntentField::Context(call.id(), context));
         }
 
@@ -80,12 +77,11 @@ pub(super) fn command(
         fields.push(IntentField::Controls(controls));
     }
     let first = calls.first().copied();
-    let hook =
-        if version >= RELEASE_1_1 { first.and_then(|call| call.hook.as_ref()) } else { None };
+    let hook = first.and_then(|call| call.hook.as_ref());
     fields.extend(hook.map(|hook| IntentField::Hook(hook.details())));
     let receipt = first.and_then(|call| call.receipt.as_ref());
     sender.receipt_key = receipt.map(|receipt| receipt.key.id().to_owned());
-    if sender != SenderEvidence::default() && version >= SENDERS {
+    if sender != SenderEvidence::default() {
         fields.push(IntentField::Sender(Box::new(sender)));
     }
     let intent = Intent {
@@ -105,5 +101,5 @@ pub(super) fn command(
         from: first.and_then(Call::from).map(|from| from.to_smolstr()),
         resumes: first.and_then(Call::resumes),
     };
-    (Command::intent(version, asked, fields), missing)
+    (Command::IntentWith(asked, fields), missing)
 }

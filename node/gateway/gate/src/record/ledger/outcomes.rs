@@ -4,12 +4,11 @@
 use tollbook_audit::execution::{OutcomeCause, frees_approval_and_marks};
 use tollbook_base::timeout::timeout;
 use tollbook_raft::Replica;
+use tollbook_state::CommandResult;
 use tollbook_state::command::CheckReport;
 use tollbook_state::command::{
-    CLIENT_VIEWS, CallId, Command, HANDLES, Handle, Labels, Outcome, OutcomeField, Status,
-    TaskOrigin, ToolCommand,
+    CallId, Command, Handle, Labels, Outcome, OutcomeField, Status, TaskOrigin, ToolCommand,
 };
-use tollbook_state::{CommandResult, State};
 
 use super::{Admitted, CallOutcome, Ledger};
 use crate::answer::refusal::Refusal;
@@ -32,9 +31,7 @@ impl Ledger {
         let asks = if handed.asks { asks } else { None };
         let inspector = admitted.inspector.as_deref();
         let mut notes = Vec::from_iter(asks.map(OutcomeField::Asks));
-        if (handed.task.is_some() || admitted.task.is_some())
-            && self.replica.read(State::version) >= CLIENT_VIEWS
-        {
+        if handed.task.is_some() || admitted.task.is_some() {
             notes.extend(follow_task(&admitted, ended));
         }
         let index = self.record_ending(grant, admitted.call, ended, notes, inspector).await?;
@@ -96,9 +93,8 @@ impl Ledger {
             duration_us: ended.duration_us,
             result_commitment: ended.evidence.commitment,
         };
-        let version = self.replica.read(State::version);
         let fields = fields(ended, notes, inspector);
-        let commit = self.replica.commit_owned(Command::outcome(version, outcome, fields));
+        let commit = self.replica.commit_owned(Command::OutcomeWith(outcome, fields));
         match timeout(self.deadlines.get().outcome, commit).await {
             Ok(Ok(CommandResult::Recorded { first, .. })) => Ok(first),
             Ok(Ok(other)) => {
@@ -162,9 +158,7 @@ impl Ledger {
     async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
         let new: Vec<Handle> = self.replica.read(|state| {
             let is_new = |handle: &&Handle| !state.tasks.owns_handle(&grant.id, handle);
-            let known = state.version() >= HANDLES;
-            let new = handed.iter().filter(is_new).copied();
-            if known { new.collect() } else { Vec::new() }
+            handed.iter().filter(is_new).copied().collect()
         });
         if new.is_empty() {
             return Ok(());
@@ -238,8 +232,7 @@ pub(super) async fn give_back(replica: &Replica, call: CallId, inspector: Option
         result_commitment: None,
     };
     let inspected = inspector.map(|inspector| OutcomeField::Inspected(inspector.take_found()));
-    let version = replica.read(State::version);
-    let command = Command::outcome(version, outcome, inspected.into_iter().collect());
+    let command = Command::OutcomeWith(outcome, inspected.into_iter().collect());
     let result = replica.commit(&command).await;
     if let Err(error) = result {
         // The intent stays open, and is later closed as `unknown` without a refund.

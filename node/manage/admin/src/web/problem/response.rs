@@ -31,7 +31,7 @@ impl AdminApiError {
             Self::Sealed(_) | Self::ValueKey(ValueKeyError::Sealed) => {
                 ("TB-ADMIN-SEALED", S::SERVICE_UNAVAILABLE)
             }
-            Self::TooOld { .. } | Self::LockTooOld { .. } => ("TB-ADMIN-TOO-OLD", S::CONFLICT),
+            Self::TooOld { .. } => ("TB-ADMIN-TOO-OLD", S::CONFLICT),
             Self::Vault(_) | Self::ValueKey(ValueKeyError::NotStored) => {
                 ("TB-ADMIN-VAULT", S::SERVICE_UNAVAILABLE)
             }

@@ -59,11 +59,7 @@ pub(super) fn last_exits(
     let all: ServerExits = if reads_payloads {
         client.send(Method::POST, &["servers", &server.id, "stderr"], &json!({}))?
     } else {
-        match client.get(&["servers", &server.id, "exits"]) {
-            // A node of an earlier release has no such route.
-            Err(error) if error.code() == "TB-ADMIN-PATH" => ServerExits::default(),
-            all => all?,
-        }
+        client.get(&["servers", &server.id, "exits"])?
     };
     for node in &all.silent_nodes {
         warn(&format!("node {node} did not respond, so the server's last exit there is unknown"));
