@@ -35,15 +35,10 @@ def ask(verdict="tampered", **checks):
 def read_lines(path):
     """Section 7: the original text of a trust file or checkpoint that was saved again."""
     data, blanks = path.read_bytes(), " \t\r\n\xa0\ufeff"
-    wide = re.match(rb"(\xff\xfe|[^\0]\0)|(\xfe\xff|\0[^\0])|", data).lastindex
-    try:
-        text = data.decode({1: "utf-16-le", 2: "utf-16-be", None: "utf-8"}[wide])
-    except UnicodeError:
-        text = data.removeprefix(b"\xef\xbb\xbf").decode("latin-1").replace("\x97", "—")
-        text = re.sub("[\x80-\x9f]", "\ufffd", text)
+    is_utf_16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
+    text = data.decode("utf-16" if is_utf_16 else "utf-8", errors="replace")
     lines = text.strip(blanks).split("\n" if "\n" in text else "\r")
-    text = "".join(line.strip(blanks).replace("\xa0", " ") + "\n" for line in lines)
-    return re.sub(r"(?m)^(â€”|ΓÇö|ÔÇö|–|--?|\?|\?\?\?) ", "— ", text)
+    return "".join(line.strip(blanks).replace("\xa0", " ") + "\n" for line in lines)
 
 
 def read_trust(text):

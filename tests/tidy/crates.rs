@@ -38,7 +38,7 @@ const EDGES: [(&str, &str); 37] = [
     ("goregex", ""),
     ("hooks", "policy"),
     ("identity", "base control gate oauth raft state tokens upstream"),
-    ("inventory", "base"),
+    ("inventory", "audit base"),
     ("load", "base mcp upstream"),
     ("mcp", "policy"),
     ("oauth", "base commands tokens upstream"),

@@ -630,7 +630,8 @@ fn mention_mail(stop: VerifyFailure) -> VerifyFailure {
     if !may_be_wrapped {
         return stop;
     }
-    let cause = "if a mail program has broken its long lines, ask for it as an attachment";
+    let cause = "if a mail program or an editor has changed its lines or its encoding, ask for \
+                 the original file as an attachment";
     stop.because(cause.to_owned())
 }
 

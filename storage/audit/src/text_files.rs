@@ -1,53 +1,57 @@
-//! Normalizes text files that an editor has saved: byte order marks, UTF-16, and different or extra
-//! line endings all decode to the same text.
+//! Decodes the text files that users bring. A file is UTF-8, or UTF-16 with a byte order mark.
 
 use alloc::borrow::Cow;
 use alloc::string::String;
-use alloc::vec::Vec;
+use core::fmt;
 
-/// U+FEFF, which some editors put before UTF-8.
-const MARK: &[u8] = "\u{feff}".as_bytes();
+use encoding_rs::UTF_8;
+
 /// Characters that editors and mail clients add at either end of a line or a value.
 const BLANKS: [char; 6] = [' ', '\t', '\r', '\n', '\u{a0}', '\u{feff}'];
-/// Mangled forms of the dash that begins a signature line, from Windows code pages 1252, 437 and
-/// 850, and from ASCII. No signature covers the dash, and no other line in our formats begins like
-/// this.
-const DASHES: [&str; 8] = ["â€” ", "ΓÇö ", "ÔÇö ", "– ", "- ", "-- ", "? ", "??? "];
 
-/// Converts UTF-16 to UTF-8, and removes a byte order mark. Other input is returned unchanged; the
-/// caller checks that it is text.
-#[must_use]
-pub fn plain(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        // No byte order mark: no UTF-8 text that we read has a NUL in its first two bytes.
-        [1..=u8::MAX, 0, ..] => u16::from_le_bytes,
-        [0, 1..=u8::MAX, ..] => u16::from_be_bytes,
-        _ => return Cow::Borrowed(bytes.strip_prefix(MARK).unwrap_or(bytes)),
-    };
-    let (units, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
-    match text {
-        Ok(text) if rest.is_empty() => {
-            let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-            Cow::Owned(text.as_bytes().to_vec())
-        }
-        Ok(_) | Err(_) => Cow::Borrowed(bytes),
+/// A file is not text in a supported encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NotText {
+    /// The first line that cannot be decoded, counted from 1.
+    pub line: usize,
+}
+
+impl fmt::Display for NotText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: it is not UTF-8; save the file as UTF-8", self.line)
     }
 }
 
-/// The single value in a file or variable, without the white space around it.
+impl core::error::Error for NotText {}
+
+/// Decodes a file, and removes its byte order mark.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    let (text, _, has_errors) = UTF_8.decode(bytes);
+    // UTF-16 without a byte order mark passes as UTF-8 that is full of NULs.
+    let is_invalid = |c| c == '\0' || (has_errors && c == char::REPLACEMENT_CHARACTER);
+    match text.split_once(is_invalid) {
+        Some((before, _)) => Err(NotText { line: before.matches('\n').count() + 1 }),
+        None => Ok(text),
+    }
+}
+
+/// Like [`decode`], but invalid bytes become U+FFFD. This is for formats whose parser rejects that
+/// character wherever it matters, and ignores it in comments.
 #[must_use]
-pub fn value(bytes: &[u8]) -> Cow<'_, [u8]> {
-    fn trim(bytes: &[u8]) -> &[u8] {
-        let text = str::from_utf8(bytes).map(|text| text.trim_matches(BLANKS));
-        text.map_or(bytes, str::as_bytes).trim_ascii()
-    }
-    match plain(bytes) {
-        Cow::Borrowed(bytes) => Cow::Borrowed(trim(bytes)),
-        Cow::Owned(bytes) => Cow::Owned(trim(&bytes).to_vec()),
-    }
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// A stored policy without its byte order mark. Policies are stored as the API received them.
+#[must_use]
+pub fn without_mark(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
+}
+
+/// A value without the white space that editors put around it.
+#[must_use]
+pub fn trim(text: &str) -> &str {
+    text.trim_matches(BLANKS)
 }
 
 /// Restores a trust file, checkpoint, proof or key to its original form: UTF-8, trimmed lines, no
@@ -55,34 +59,20 @@ pub fn value(bytes: &[u8]) -> Cow<'_, [u8]> {
 /// result, so this cannot make other content pass.
 #[must_use]
 pub fn lines(bytes: &[u8]) -> String {
-    let text = text(bytes);
+    let text = decode_lossy(bytes);
     let end = if text.contains('\n') { '\n' } else { '\r' };
     let mut lines = String::with_capacity(text.len());
-    for line in text.trim_matches(BLANKS).split(end) {
-        let line = line.trim_matches(BLANKS).replace('\u{a0}', " ");
-        let signature = DASHES.iter().find_map(|dash| line.strip_prefix(dash));
-        lines.extend([signature.map_or("", |_| "— "), signature.unwrap_or(&line), "\n"]);
+    for line in trim(&text).split(end) {
+        lines.push_str(&trim(line).replace('\u{a0}', " "));
+        lines.push('\n');
     }
     lines
 }
 
-/// Decodes a file. Input that is neither UTF-8 nor UTF-16 is treated as Windows-1252, of which only
-/// the dash and the Latin letters matter here.
-#[must_use]
-pub fn text(bytes: &[u8]) -> String {
-    let latin = |byte: &u8| match byte {
-        0x97 => '—',
-        0x80..0xa0 => char::REPLACEMENT_CHARACTER,
-        _ => char::from(*byte),
-    };
-    let bytes: Vec<u8> = plain(bytes).into_owned();
-    String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().map(latin).collect())
-}
-
 #[cfg(test)]
 mod tests {
-    use alloc::borrow::ToOwned;
     use alloc::format;
+    use alloc::vec::Vec;
 
     use super::*;
 
@@ -91,22 +81,21 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_the_same_however_it_was_saved() {
-        let text = "Zoë: \"1\"\r\n";
-        for marked in [text.to_owned(), format!("\u{feff}{text}")] {
-            assert_eq!(*plain(marked.as_bytes()), *text.as_bytes());
-            assert_eq!(*plain(&utf16(&marked, u16::to_le_bytes)), *text.as_bytes());
-            assert_eq!(*plain(&utf16(&marked, u16::to_be_bytes)), *text.as_bytes());
+    fn a_text_is_the_same_with_any_byte_order_mark() {
+        let text = "Zoë: \"\u{fffd}\"\r\n";
+        let marked = format!("\u{feff}{text}");
+        let little = utf16(&marked, u16::to_le_bytes);
+        let big = utf16(&marked, u16::to_be_bytes);
+        for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(decode(bytes).as_deref(), Ok(text));
         }
-        assert_eq!(*value(b"\xef\xbb\xbf\r\n  a b \t\r\n\r\n"), *b"a b");
     }
 
     #[test]
-    fn undecodable_input_is_returned_unchanged() {
-        // Half a code unit, half a surrogate pair, a Latin-1 letter, an empty file, and NULs.
-        let odd: [&[u8]; 6] = [b"\xff\xfea", b"a\0\0\xd8", b"\xe9", b"", b"\0\0", b"\0"];
-        for bytes in odd {
-            assert_eq!(*plain(bytes), *bytes, "{bytes:?}");
+    fn other_encodings_are_rejected_with_their_line() {
+        let unmarked = utf16("a", u16::to_le_bytes);
+        for (bytes, line) in [(&b"\xff\xfea"[..], 1), (b"a\n\xe9", 2), (&unmarked, 1)] {
+            assert_eq!(decode(bytes), Err(NotText { line }), "{bytes:?}");
         }
     }
 }

@@ -6,14 +6,13 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use tollbook_audit::escape::is_formula;
+
 use super::columns::RowColumn;
 use super::row::Cell;
 use super::show::clean;
 use super::summary::cautions;
 use super::{Evidence, basis};
-
-/// Characters that begin a formula, including the full-width forms that some spreadsheets accept.
-const FORMULA: [char; 10] = ['=', '+', '-', '@', '\t', '\r', '＝', '＋', '－', '＠'];
 
 pub(super) fn start(evidence: &Evidence, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{}\r\n", RowColumn::ALL.map(RowColumn::name).join(","))?;
@@ -76,8 +75,7 @@ pub(super) fn line(
 
 /// Always quotes the text, so that another locale's separator, such as `;`, does not split it.
 fn quoted(out: &mut (impl Write + ?Sized), text: &str) -> io::Result<()> {
-    let is_formula = text.starts_with(FORMULA) || text.trim_start().starts_with(FORMULA);
-    let guard = if is_formula { "'" } else { "" };
+    let guard = if is_formula(text) { "'" } else { "" };
     let text = clean(text);
     let text = if text.contains('"') { Cow::Owned(text.replace('"', "\"\"")) } else { text };
     ["\"", guard, &text, "\""].into_iter().try_for_each(|part| out.write_all(part.as_bytes()))

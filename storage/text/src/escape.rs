@@ -60,3 +60,11 @@ fn escape(text: &str, keeps: fn(&str) -> bool) -> Cow<'_, str> {
     escaped.extend(text.get(copied..));
     Cow::Owned(escaped)
 }
+
+/// Whether a spreadsheet could evaluate this cell as a formula. Some also accept the full-width
+/// forms of the signs.
+#[must_use]
+pub fn is_formula(cell: &str) -> bool {
+    const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    cell.starts_with(['\t', '\r']) || cell.trim_start().starts_with(SIGNS)
+}

@@ -3,25 +3,20 @@
 use alloc::format;
 use alloc::string::String;
 
+use jiff::SignedDuration;
+use jiff::civil::{Date, DateTime, date};
+
 use crate::Micros;
 
-const DAY_US: u64 = 86_400_000_000;
-/// 1970-01-01 in days since 0000-03-01. The computation uses years that begin in March.
-const EPOCH_DAYS: u64 = 719_468;
-/// Days in 400 years, after which the calendar repeats.
-const ERA_DAYS: u64 = 146_097;
+const EPOCH: Date = date(1970, 1, 1);
+/// The calendar repeats after 400 years, which have 146,097 days.
+const CYCLE_YEARS: u64 = 400;
+const CYCLE_US: u64 = 146_097 * 86_400_000_000;
 
 /// Formats a time with microseconds.
 pub fn shown(t: Micros) -> String {
-    let days = t.0 / DAY_US;
-    let us = t.0 % DAY_US;
-    let (year, month, day) = date(days);
-    let seconds = us / 1_000_000;
-    let us = us % 1_000_000;
-    let hour = seconds / 3600;
-    let minute = seconds / 60 % 60;
-    let second = seconds % 60;
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{us:06}Z")
+    let (year, time) = civil(t);
+    format!("{year:04}-{}Z", time.strftime("%m-%dT%H:%M:%S%.6f"))
 }
 
 /// As [`shown`], but omits a fraction of zero.
@@ -32,35 +27,22 @@ pub fn short(t: Micros) -> String {
 /// The UTC day of an instant, `2026-06-30`.
 #[must_use]
 pub fn day_of(t: Micros) -> String {
-    let (year, month, day) = date(t.0 / DAY_US);
-    format!("{year:04}-{month:02}-{day:02}")
+    let (year, time) = civil(t);
+    format!("{year:04}-{}", time.strftime("%m-%d"))
 }
 
-/// Year, month and day of a day since the epoch. Years begin in March, so that the leap day is the
-/// last of its year.
-const fn date(days: u64) -> (u64, u64, u64) {
-    let days = days + EPOCH_DAYS;
-    let era = days / ERA_DAYS;
-    let day = days % ERA_DAYS;
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + next, month, day)
+/// The year of an instant, and the rest of its date and time. `jiff` ends with the year 9999, but a
+/// report must also show the times of a tampered log, so whole cycles are counted apart.
+fn civil(t: Micros) -> (u64, DateTime) {
+    let in_cycle = SignedDuration::from_micros((t.0 % CYCLE_US).cast_signed());
+    let time = DateTime::from(EPOCH).saturating_add(in_cycle);
+    (t.0 / CYCLE_US * CYCLE_YEARS + u64::from(time.year().unsigned_abs()), time)
 }
 
-/// Days since the Unix epoch; `None` for an invalid date.
+/// Days since the Unix epoch; `None` for an invalid or earlier date.
 pub(crate) fn days(year: u64, month: u64, day: u64) -> Option<u64> {
-    let since_march = (month + 9) % 12;
-    let year_of = if month <= 2 { year - 1 } else { year };
-    let era = year_of / 400;
-    let of_era = year_of % 400;
-    let of_year = ((153 * since_march + 2) / 5 + day).checked_sub(1)?;
-    let days = era * ERA_DAYS + of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    let days = days.checked_sub(EPOCH_DAYS)?;
-    // A round trip rejects dates such as February 30 and month 13.
-    (date(days) == (year, month, day)).then_some(days)
+    let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?);
+    u64::try_from(date.ok()?.duration_since(EPOCH).as_hours() / 24).ok()
 }
 
 #[cfg(test)]

@@ -1,42 +1,49 @@
 //! Reads the text files that an auditor brings, so that none is silently misread.
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use serde::de::DeserializeOwned;
 
+use tollbook_audit::text_files;
 use tollbook_policy::json::{self, Json, ParseErrorKind, line_and_column};
 
 use crate::history::ANY_SIZE;
 
-/// Decodes a ledger, and ends each line with `\n`. Invalid bytes become U+FFFD, which matters only
-/// in the columns that are read.
+/// Decodes a ledger or a review sheet, and ends each line with `\n`. A byte order mark overrides
+/// the label. Invalid bytes become U+FFFD, which the caller rejects in the columns that it reads.
 pub fn decode(bytes: &[u8], label: Option<&str>) -> Result<String, String> {
-    let encoding = match (label, bytes) {
-        (_, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]) => {
-            return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
-        }
-        (Some(label), _) => Encoding::for_label(label.as_bytes())
+    if matches!(bytes, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]) {
+        return Err("it is a workbook or an archive; save the sheet as CSV".to_owned());
+    }
+    let named = match label {
+        Some(label) => Encoding::for_label(label.as_bytes())
             .ok_or_else(|| format!("`--encoding` cannot be `{label}`; try `windows-1252`"))?,
-        (None, [1..=255, 0, ..]) => UTF_16LE,
-        (None, [0, 1..=255, ..]) => UTF_16BE,
-        (None, _) => UTF_8,
+        None => UTF_8,
     };
-    // A saved mapping can outlive the bank's encoding, and other text is hardly ever valid UTF-8.
-    let is_utf_8 = encoding.is_ascii_compatible() && str::from_utf8(bytes).is_ok();
-    let encoding = if is_utf_8 { UTF_8 } else { encoding };
-    let text = encoding.decode(bytes).0.replace("\r\n", "\n");
-    Ok(if text.contains('\r') { text.replace('\r', "\n") } else { text })
+    let (text, encoding, _) = named.decode(bytes);
+    // A saved mapping can outlive the ledger's encoding, and most encodings accept any bytes.
+    if encoding != UTF_8
+        && encoding.is_ascii_compatible()
+        && !bytes.is_ascii()
+        && str::from_utf8(bytes).is_ok()
+    {
+        return Err(format!("it is UTF-8, not {}; give `--encoding utf-8`", encoding.name()));
+    }
+    if text.lines().next().is_some_and(|line| line.contains('\0')) {
+        return Err(
+            "it has NUL bytes, like UTF-16 without a byte order mark; save it as UTF-8".to_owned()
+        );
+    }
+    Ok(with_line_feeds(&text))
 }
 
-/// Like [`decode`], for a policy, facts or a mapping, in which every character matters.
+/// Decodes a policy, facts or a mapping, in which every character matters.
 pub fn decode_whole(bytes: &[u8]) -> Result<String, String> {
-    let text = decode(bytes, None)?;
-    match text.find(char::REPLACEMENT_CHARACTER) {
-        Some(at) => {
-            let (line, _) = line_and_column(&text, at);
-            Err(format!("line {line}: it is not UTF-8; save it as UTF-8"))
-        }
-        None => Ok(text),
-    }
+    let text = text_files::decode(bytes).map_err(|error| error.to_string())?;
+    Ok(with_line_feeds(&text))
+}
+
+fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// Parses JSON as strictly as the gateway does. `first_line` is where the text begins in its file.

@@ -5,6 +5,7 @@ mod amounts;
 pub mod auditor_files;
 mod borrowed_text;
 pub mod calls;
+mod csv_records;
 pub mod fields;
 pub mod history;
 pub mod missing;

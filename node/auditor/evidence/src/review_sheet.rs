@@ -1,11 +1,14 @@
 //! Reads a reviewer's decisions from the CSV file of an access review, as spreadsheets save it.
 
 use std::collections::HashMap;
-use std::mem::take;
 
+use csv::StringRecord;
 use thiserror::Error;
 
 use tollbook_state::limits::REASON_BYTES;
+
+use crate::auditor_files;
+use crate::csv_records::{self, DELIMITERS};
 
 /// The largest file. The rows of the most grants that a cluster can have fit in it.
 pub const SHEET_BYTES_MAX: u64 = 256 << 20;
@@ -28,6 +31,8 @@ pub struct SheetDecision {
 pub enum SheetError {
     #[error("it is larger than 256 MiB; split it, and repeat the header in each file")]
     TooLarge,
+    #[error("{0}")]
+    Unreadable(String),
     #[error(
         "it has no header with one column `row` and one column `decision`; edit the output of \
          `tollbook access review --format csv`, and save it as CSV"
@@ -44,20 +49,20 @@ pub fn read_decisions(bytes: &[u8]) -> Result<Vec<SheetDecision>, SheetError> {
     if bytes.len() as u64 > SHEET_BYTES_MAX {
         return Err(SheetError::TooLarge);
     }
-    let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
-    let found = [',', ';', '\t', '|'].into_iter().find_map(|delimiter| {
-        let mut records =
-            SheetRecords { chars: text.trim_start_matches('\u{feff}').chars(), delimiter, line: 1 };
+    let text = auditor_files::decode(bytes, None).map_err(SheetError::Unreadable)?;
+    let found = DELIMITERS.into_iter().find_map(|delimiter| {
+        let mut records = csv_records::records(&text, delimiter);
         let mut first = records.by_ref().take(HEADER_RECORDS_MAX);
-        let columns = first.find_map(|record| SheetColumns::of(&record.ok()?.1))?;
+        let columns = first.find_map(|record| SheetColumns::of(&trimmed(&record.ok()?.1)))?;
         Some((columns, records))
     });
     let (columns, records) = found.ok_or(SheetError::NoHeader)?;
     let mut decisions = Vec::new();
     let mut seen = HashMap::new();
     for record in records {
-        let (line, cells) = record?;
-        let decision = columns.decision(&cells);
+        let (line, record) =
+            record.map_err(|error| SheetError::Line(error.line, error.to_string()))?;
+        let decision = columns.decision(&trimmed(&record));
         let Some(decision) = decision.map_err(|why| SheetError::Line(line, why))? else {
             continue;
         };
@@ -76,15 +81,8 @@ pub fn read_decisions(bytes: &[u8]) -> Result<Vec<SheetDecision>, SheetError> {
     Ok(decisions)
 }
 
-/// Decodes UTF-16 with a byte order mark, or else UTF-8. Other bytes matter only in a reason.
-fn decode(bytes: &[u8]) -> String {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    let pairs = bytes.as_chunks::<2>().0.iter();
-    String::from_utf16_lossy(&Vec::from_iter(pairs.copied().map(unit)))
+fn trimmed(record: &StringRecord) -> Vec<&str> {
+    record.iter().map(str::trim).collect()
 }
 
 /// The positions of the columns that are read.
@@ -97,7 +95,7 @@ struct SheetColumns {
 }
 
 impl SheetColumns {
-    fn of(header: &[String]) -> Option<Self> {
+    fn of(header: &[&str]) -> Option<Self> {
         let only = |name: &str| {
             let all = header.iter().enumerate();
             let mut found = all.filter(|(_, cell)| cell.eq_ignore_ascii_case(name));
@@ -112,8 +110,8 @@ impl SheetColumns {
         })
     }
 
-    fn decision(&self, cells: &[String]) -> Result<Option<SheetDecision>, String> {
-        let cell = |at: usize| cells.get(at).map_or("", String::as_str);
+    fn decision(&self, cells: &[&str]) -> Result<Option<SheetDecision>, String> {
+        let cell = |at: usize| cells.get(at).copied().unwrap_or_default();
         if cells.iter().skip(self.count).any(|cell| !cell.is_empty()) {
             return Err("it has more cells than the header; put the reason in quotes".to_owned());
         }
@@ -144,48 +142,5 @@ impl SheetColumns {
             revokes,
             reason: Some(reason).filter(|reason| !reason.is_empty()),
         }))
-    }
-}
-
-/// The records of a CSV text (RFC 4180), each with its first line's number and its trimmed cells.
-struct SheetRecords<'a> {
-    chars: std::str::Chars<'a>,
-    delimiter: char,
-    line: usize,
-}
-
-impl Iterator for SheetRecords<'_> {
-    type Item = Result<(usize, Vec<String>), SheetError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.chars.clone().next()?;
-        let line = self.line;
-        let mut cells = Vec::new();
-        let mut cell = String::new();
-        let mut is_quoted = false;
-        let mut is_start = true;
-        while let Some(letter) = self.chars.next() {
-            self.line += usize::from(letter == '\n');
-            match letter {
-                '"' if is_quoted && self.chars.as_str().starts_with('"') => {
-                    cell.extend(self.chars.next());
-                }
-                '"' if is_quoted || is_start => is_quoted = !is_quoted,
-                '\n' if !is_quoted => break,
-                _ if letter == self.delimiter && !is_quoted => {
-                    cells.push(take(&mut cell).trim().to_owned());
-                    is_start = true;
-                    continue;
-                }
-                _ => cell.push(letter),
-            }
-            is_start &= letter.is_whitespace();
-        }
-        if is_quoted {
-            let why = "a quote is not closed; close it, or remove it".to_owned();
-            return Some(Err(SheetError::Line(line, why)));
-        }
-        cells.push(cell.trim().to_owned());
-        Some(Ok((line, cells)))
     }
 }

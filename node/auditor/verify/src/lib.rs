@@ -11,5 +11,6 @@ pub mod recheck;
 pub mod reconcile;
 pub mod report;
 pub mod trust;
+pub mod verification;
 
 pub use tollbook_terminal::{failure, out, progress};

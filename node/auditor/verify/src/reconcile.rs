@@ -55,7 +55,7 @@ pub struct ReconcileArgs {
     /// Compare keys as text, so that leading zeros count
     #[arg(long)]
     exact_keys: bool,
-    /// Encoding of the file, such as `windows-1252` [default: UTF-8 or UTF-16]
+    /// Encoding of the file, such as `windows-1252` [default: UTF-8, or as a byte order mark says]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     #[command(flatten)]

@@ -10,30 +10,96 @@ use tollbook_evidence::package::Identities;
 use tollbook_evidence::recheck::{RecheckError, RecheckEvent, RecheckSurvey, summary};
 use tollbook_report::{Evidence, EvidenceQuery, Format, RecheckSummary, StagedExport};
 
+use clap::{Args, ValueEnum};
+
 use crate::evidence::{failure_of, identities};
 use crate::failure::{CommandFailure, Exit};
+use crate::folder::LogChoiceArgs;
 use crate::folder::OpenedLog;
 use crate::out::{self, note, warn};
 use crate::progress;
+use crate::trust::TrustArgs;
 
-/// What a report has, and how it is printed.
-#[derive(Debug)]
-pub struct ReportChoices {
-    pub wanted: EvidenceQuery,
-    pub options: VerifyOptions,
-    pub format: Format,
-    /// The file with the key for an export's payloads.
-    pub identity: Option<PathBuf>,
-    pub skips_recheck: bool,
+#[derive(Args, Debug)]
+pub struct AuditReportArgs {
+    /// Data directory, backup, export or downloaded archive
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    #[command(flatten)]
+    of: EvidenceFilterArgs,
+    /// List only the calls with this answer: `ran`, `did_not_run` or `may_have_run`
+    #[arg(long)]
+    execution: Option<String>,
+    /// Report format
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
+    format: EvidenceFormat,
+    /// File with the age key that decrypts an export's payloads, for the report's recheck
+    #[arg(short, long, value_name = "AGE_KEY_FILE")]
+    identity: Option<PathBuf>,
+    /// Leave the recheck of the calls out of the report, and out of its exit code
+    #[arg(long, conflicts_with = "identity")]
+    no_recheck: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct EvidenceFilterArgs {
+    /// Only this grant, by name or ID
+    #[arg(long, value_name = "GRANT")]
+    pub grant: Option<String>,
+    /// Only the grants of this user, by ID or by a present or former name
+    #[arg(long, value_name = "USER")]
+    pub user: Option<String>,
+    /// Start of the period, such as `30d`, `2026-04-01` or `2026-04-01T12:00:00+02:00`
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// End of the period; a date includes the whole day
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<String>,
+    #[command(flatten)]
+    pub trust: TrustArgs,
+    /// Signed checkpoint that you saved earlier; the audit log must extend it
+    #[arg(long, value_name = "CHECKPOINT")]
+    pub known: Option<PathBuf>,
+    #[command(flatten)]
+    pub log: LogChoiceArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum EvidenceFormat {
+    Csv,
+    Html,
+    Json,
+    Text,
+}
+
+impl EvidenceFilterArgs {
+    pub fn read(&self) -> Result<(EvidenceQuery, VerifyOptions), CommandFailure> {
+        let texts = [&self.grant, &self.since, &self.until].map(Option::as_deref);
+        let [grant, since, until] = texts;
+        let wanted = EvidenceQuery::new(grant, since, until);
+        let wanted = wanted.map_err(|error| CommandFailure::of_log(Exit::Usage, error))?;
+        let options = VerifyOptions { known: self.known.clone(), ..self.trust.options() };
+        Ok((wanted.of_user(self.user.as_deref()), options))
+    }
 }
 
 /// Verifies and rechecks the log, and prints its report.
-pub fn run(log: &OpenedLog, choices: &ReportChoices) -> Result<Exit, CommandFailure> {
-    let ReportChoices { wanted, options, .. } = choices;
-    let identities = identities(choices.identity.as_deref())?;
+pub fn run(args: &AuditReportArgs) -> Result<Exit, CommandFailure> {
+    let (wanted, options) = args.of.read()?;
+    let wanted = wanted.of_execution(args.execution.as_deref());
+    let wanted = &wanted.map_err(|error| CommandFailure::of_log(Exit::Usage, error))?;
+    let options = &options;
+    let format = match args.format {
+        EvidenceFormat::Csv => Format::Csv,
+        EvidenceFormat::Html => Format::Html,
+        EvidenceFormat::Json => Format::Json,
+        EvidenceFormat::Text => Format::Text,
+    };
+    let log = args.of.log.open(&args.dir)?;
+    let identities = identities(args.identity.as_deref())?;
     let folder = LogFolder::from(log.path());
     let mut failed_recheck = None;
-    let evidence = if choices.skips_recheck {
+    let evidence = if args.no_recheck {
         tollbook_report::report(&folder, wanted, options)
     } else {
         let mut survey = RecheckSurvey::default();
@@ -54,7 +120,7 @@ pub fn run(log: &OpenedLog, choices: &ReportChoices) -> Result<Exit, CommandFail
     if let Some(error) = failed_recheck {
         verdict.unchecked("the decisions", format!("{error}; or report with `--no-recheck`"));
     }
-    out::verdict(&verdict, print(&evidence, choices.format))
+    out::verdict(&verdict, print(&evidence, format))
 }
 
 pub(crate) fn print(evidence: &Evidence, format: Format) -> Result<(), CommandFailure> {

@@ -72,14 +72,14 @@ impl Desk {
 }
 
 #[test]
-fn a_folder_that_is_named_like_a_newer_command_is_still_verified() {
+fn a_folder_that_is_named_like_a_command_is_verified_by_its_path() {
     let desk = Desk::new();
     let (_, expected, _) = desk.run("log --trust log/trust.policy");
     for name in ["access", "calls", "recheck"] {
         let (code, _, error) = desk.run(name);
         assert!(code == 2 && error.contains("Usage: tollbook-verify"), "{error}");
         desk.link(name);
-        let (code, out, _) = desk.run(&format!("{name} --trust log/trust.policy"));
+        let (code, out, _) = desk.run(&format!("./{name} --trust log/trust.policy"));
         assert_eq!((code, &out), (0, &expected));
         let (code, help, _) = desk.run(&format!("{name} --help"));
         assert!(code == 0 && help.contains(&format!("Usage: tollbook-verify {name}")));

@@ -189,7 +189,9 @@ impl Bridge {
         loop {
             match messages.next().await {
                 Some(Ok(message)) => {
-                    let message = Bytes::copy_from_slice(&text_files::value(&message));
+                    // Windows PowerShell begins what it pipes with a byte order mark.
+                    let line = message.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&message);
+                    let message = Bytes::copy_from_slice(line.trim_ascii());
                     if !message.is_empty() {
                         self.take(message, open, &mut before).await;
                     }

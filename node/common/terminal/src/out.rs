@@ -10,13 +10,10 @@ use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
 use tollbook_audit::verdict::Verdict;
-use tollbook_text::escape::{escape_line, escape_text};
+use tollbook_text::escape::{escape_line, escape_text, is_formula};
 
 use crate::failure::{CommandFailure, Exit};
 use crate::progress;
-
-/// A spreadsheet evaluates a cell that begins with one of these as a formula.
-const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// How data is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -209,7 +206,7 @@ pub fn csv_line(cells: &[&str]) -> Result<(), CommandFailure> {
 pub fn push_csv_cell(cell: &str, out: &mut String) {
     let cell = escape_line(cell);
     out.push('"');
-    if cell.trim_start().starts_with(FORMULA_STARTS) {
+    if is_formula(&cell) {
         out.push('\'');
     }
     for (at, part) in cell.split('"').enumerate() {

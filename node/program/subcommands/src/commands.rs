@@ -63,6 +63,7 @@ mod status;
 mod team;
 #[cfg(test)]
 mod tests;
+mod text_file;
 mod usage;
 
 pub use failure::Failure;

@@ -140,7 +140,9 @@ impl Fetcher {
         let status = head.status.as_u16();
         let body = body.whole(ANSWER_BYTES_MAX, deadline).await;
         let json: Value = match body {
-            Ok(body) => read_body(&text_files::plain(&body)),
+            Ok(body) => {
+                text_files::decode(&body).map_or(Value::Null, |text| read_body(text.as_bytes()))
+            }
             Err(source) if status < 300 => return Err(OAuthError::Broken { url, source }),
             // An HTML error page may be too long, and the status is enough.
             Err(_) => Value::Null,

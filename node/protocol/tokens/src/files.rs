@@ -60,17 +60,14 @@ pub fn read_token(path: &Path, class: TokenClass) -> Result<Token, SecretFileErr
         .map_err(|source| SecretFileError::Token { path: path.to_owned(), source })
 }
 
-/// Reads a single value from a hand-edited file, tolerating the encodings and whitespace that
-/// editors add. Invalid UTF-8 is replaced, because it cannot match a valid value anyway.
+/// Reads a single value from a hand-edited file, without the white space around it.
 pub fn read_value(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
-    let bytes = read_bytes(path)?;
-    let value = text_files::value(&bytes);
-    Ok(Zeroizing::new(String::from_utf8_lossy(&value).into_owned()))
+    Ok(Zeroizing::new(text_files::trim(&read_secret(path)?).to_owned()))
 }
 
 /// Reads a text file of bounded size, in UTF-8 or UTF-16. The result is zeroed when dropped.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
-    let text = String::from_utf8(text_files::plain(&read_bytes(path)?).into_owned());
+    let text = text_files::decode(&read_bytes(path)?).map(String::from);
     text.map(Zeroizing::new).map_err(|_| SecretFileError::Damaged {
         path: path.to_owned(),
         what: "neither UTF-8 nor UTF-16",

@@ -1,7 +1,7 @@
 //! Decodes hand-edited text files as editors save them. The implementation is in the verifier's
 //! crate, which needs it too and depends on no other Tollbook crate.
 
-pub use tollbook_audit::text_files::{plain, value};
+pub use tollbook_audit::text_files::{NotText, decode, decode_lossy, trim, without_mark};
 
 /// A message as one line. JSON has line breaks only between tokens, where a space is equivalent.
 pub fn one_line(body: &[u8]) -> Vec<u8> {

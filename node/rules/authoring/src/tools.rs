@@ -50,7 +50,7 @@ impl ToolsFile {
         if text.len() >= LIST_BYTES_MAX {
             return Err(ToolsFileError::Large);
         }
-        let text = text.trim_start_matches('\u{feff}');
+
         // Many servers respond with an event stream, whose last event is the result.
         let event = text.lines().rev().find_map(|line| line.strip_prefix("data:"));
         let text = event.unwrap_or(text);

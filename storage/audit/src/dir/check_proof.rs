@@ -135,7 +135,7 @@ pub fn check_disclosure(
     let mut found =
         Disclosure::parse(&text_files::lines(&bytes)).map_err(CheckError::Disclosure)?;
     // An argument's name may end in a space. Keep the space if the record has that exact path.
-    let text = text_files::text(&bytes);
+    let text = text_files::decode_lossy(&bytes);
     let exact = text.lines().find_map(|line| line.strip_prefix("path "));
     let record = RecordView::parse(found.proof.record.as_bytes());
     if let Some(exact) = exact
@@ -145,11 +145,14 @@ pub fn check_disclosure(
     }
     // Editors change line endings and the white space around JSON, but the commitment is to the
     // exact bytes that were sent. So also try the value without such changes.
-    let trimmed = text_files::value(value);
-    let with_lf = String::from_utf8_lossy(&trimmed).replace("\r\n", "\n");
-    let spellings = [value, &trimmed, with_lf.as_bytes()];
+    let text = text_files::decode(value).ok();
+    let trimmed = text.as_deref().map(text_files::trim);
+    let with_lf = trimmed.map(|text| text.replace("\r\n", "\n"));
+    let spellings =
+        [Some(value), trimmed.map(str::as_bytes), with_lf.as_deref().map(str::as_bytes)];
     let checkpoint = spellings
         .into_iter()
+        .flatten()
         .map(|value| found.check(value, &trust))
         .find(|checked| *checked != Err(DisclosureError::Other))
         .unwrap_or(Err(DisclosureError::Other))

@@ -384,12 +384,12 @@ fn the_binary_creates_and_checks_proofs() {
     for (bad, named) in [
         (&["prove", "log"][..], "--call"),
         (&["prove", "log", "--index", "1", "--call", "x"], "--call"),
-        (&["prove", "--index", "1"], "directory"),
-        (&["consistency", "a", "b", "c"], "too many arguments"),
+        (&["prove", "--index", "1"], "<DIR>"),
+        (&["consistency", "a", "b", "c"], "unexpected argument"),
         (&["check-proof", "proof"], "--trust"),
         (&["check-proof", "proof", "--index", "1"], "--index"),
         (&["check-disclosure", "x", "--trust", "t"], "--value"),
-        (&["attach", "log"], "witness"),
+        (&["attach", "log"], "<CHECKPOINT>"),
     ] {
         let output = run(bad);
         assert_eq!(output.status.code(), Some(2), "{bad:?}");

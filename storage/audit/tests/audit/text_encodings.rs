@@ -17,21 +17,17 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 /// Ways to save the same text as different bytes.
-const WAYS: [fn(&str) -> Vec<u8>; 13] = [
+const WAYS: [fn(&str) -> Vec<u8>; 10] = [
     |text| text.replace('\n', "\r\n").into(),
     |text| text.replace('\n', "\r\r\n").into(),
     |text| text.replace('\n', "\r").into(),
     |text| format!("\u{feff}{text}").into(),
     |text| utf16(&format!("\u{feff}{}", text.replace('\n', "\r\n")), u16::to_le_bytes),
-    |text| utf16(text, u16::to_be_bytes),
+    |text| utf16(&format!("\u{feff}{text}"), u16::to_be_bytes),
     |text| text.trim_end().into(),
     |text| format!("\n{text}\n\n").into(),
     |text| text.replace('\n', " \t\n  ").into(),
     |text| text.replace(' ', "\u{a0}").into(),
-    // Windows-1252, and PowerShell's conversions of UTF-8 to the console's code page and to ASCII.
-    |text| text.chars().map(|c| u8::try_from(c).unwrap_or(0x97)).collect(),
-    |text| utf16(&format!("\u{feff}{}", text.replace('—', "ΓÇö")), u16::to_le_bytes),
-    |text| text.replace('—', "?").into(),
 ];
 
 /// Saves these files of a folder again.
@@ -131,4 +127,18 @@ fn lines_wrapped_by_a_mail_client_are_not_tampering() {
     let error = dir::check_proof(&path("growth"), &path("trust.policy"), Some(&path("kept")));
     let error = error.unwrap_err();
     assert!(!error.is_decision() && error.to_string().contains("mail program"), "{error}");
+}
+
+#[test]
+fn a_checkpoint_in_another_encoding_is_unreadable_and_not_tampering() {
+    let audit_log = AuditLog::sample();
+    let note = String::from_utf8_lossy(audit_log.notes.first_key_value().unwrap().1);
+    let windows_1252 = note.chars().map(|c| u8::try_from(c).unwrap_or(0x97)).collect();
+    for saved in [windows_1252, utf16(&note, u16::to_le_bytes), note.replace('—', "?").into()] {
+        let folder = Folder::of("saved encoding", &audit_log);
+        folder.put("kept", &saved);
+        let report = verify(&folder);
+        assert_eq!(outcome_of(&report), (VerificationResult::Unreadable, "note"));
+        assert!(report.to_string().contains("its encoding"), "{report}");
+    }
 }

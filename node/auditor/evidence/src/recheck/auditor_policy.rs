@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use tollbook_audit::text_files::without_mark;
 use tollbook_policy::json::line_and_column;
 use tollbook_policy::{CallerClaims, Policy, PolicyStack, Severity, folded};
 
@@ -72,7 +73,7 @@ fn check_unpadded<'n>(
 }
 
 fn strings_of(json: &str) -> HashSet<String> {
-    let parsed = parse_json(json.trim_start_matches('\u{feff}'), 1);
+    let parsed = parse_json(without_mark(json), 1);
     parsed.iter().flat_map(|json| json.root().strings()).map(String::from).collect()
 }
 

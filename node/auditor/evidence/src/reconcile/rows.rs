@@ -108,7 +108,7 @@ impl<'o> LedgerRows<'o> {
                 earlier_with_key: None,
             });
         };
-        let has_json_fraction = sheet::read(text, &Vec::from_iter(options.columns()), &mut add)?;
+        let has_json_fraction = sheet::read(&text, &Vec::from_iter(options.columns()), &mut add)?;
         let mut all = Self {
             options,
             rows,

@@ -2,31 +2,27 @@
 
 use std::collections::HashSet;
 
-use csv::{Reader, ReaderBuilder, StringRecord};
+use csv::StringRecord;
 
 use super::json_rows;
 use super::sheet_row::{EachRow, OtherCells, RowShape, SheetRow};
+use crate::csv_records::{self, DELIMITERS, UnclosedQuote};
 
 /// The header must be among this many first records.
 const HEADER_RECORDS_MAX: usize = 50;
-const DELIMITERS: [u8; 4] = *b"|\t;,";
-/// Appended as the last record. An open quote swallows it.
-const END: &str = "\u{1}";
 /// How much of a skipped row the paper shows.
 const SHOWN_CHARS_MAX: usize = 120;
 
 /// Returns whether a chosen column has a JSON number with a fraction.
-pub(super) fn read(mut text: String, columns: &[&str], each: EachRow<'_>) -> Result<bool, String> {
-    remove_code_fence(&mut text);
+pub(super) fn read(text: &str, columns: &[&str], each: EachRow<'_>) -> Result<bool, String> {
     let start = text.trim_start();
     if start.is_empty() {
         return Err("it is empty; export it again, with its header".to_owned());
     }
     if start.strip_prefix('[').unwrap_or(start).trim_start().starts_with('{') {
-        return json_rows::read(&text, columns, each);
+        return json_rows::read(text, columns, each);
     }
-    text.extend(["\n", END]);
-    read_csv(&text, &SheetLayout::find(&text, columns)?, each).map(|()| false)
+    read_csv(text, &SheetLayout::find(text, columns)?, each).map(|()| false)
 }
 
 /// Where the header and the chosen columns are.
@@ -36,11 +32,6 @@ struct SheetLayout {
     header: Option<(usize, StringRecord)>,
     width: usize,
     places: Vec<usize>,
-}
-
-fn reader(text: &str, delimiter: u8) -> Reader<&[u8]> {
-    let mut builder = ReaderBuilder::new();
-    builder.delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes())
 }
 
 /// The index of a column that is written as `#3`.
@@ -64,8 +55,8 @@ impl SheetLayout {
         let mut found = Vec::new();
         let mut widest = StringRecord::new();
         for delimiter in DELIMITERS {
-            let records = reader(text, delimiter).into_records().take(HEADER_RECORDS_MAX);
-            let records = records.map_while(Result::ok).filter(|it| it.get(0) != Some(END));
+            let records = csv_records::records(text, delimiter).take(HEADER_RECORDS_MAX);
+            let records = records.map_while(Result::ok).map(|(_, record)| record);
             let mut records = Vec::from_iter(records.enumerate());
             for (_, record) in &records {
                 if record.len() > widest.len() {
@@ -149,23 +140,11 @@ fn no_header(columns: &[&str], widest: &StringRecord) -> String {
 }
 
 fn read_csv(text: &str, layout: &SheetLayout, each: EachRow<'_>) -> Result<(), String> {
-    let mut reader = reader(text, layout.delimiter);
-    let mut record = StringRecord::new();
     let header_at = layout.header.as_ref().map(|(at, _)| *at);
-    let mut line = 1;
-    let mut counted = 0;
+
     let mut width = None;
-    for at in 0.. {
-        if !reader.read_record(&mut record).map_err(|error| error.to_string())? {
-            break;
-        }
-        let start = record.position().and_then(|it| usize::try_from(it.byte()).ok()).unwrap_or(0);
-        let start = text.len() - text.get(start..).unwrap_or("").trim_start_matches('\n').len();
-        line += text.get(counted..start).unwrap_or("").matches('\n').count();
-        counted = start;
-        if record.get(0) == Some(END) {
-            return Ok(());
-        }
+    for (at, record) in csv_records::records(text, layout.delimiter).enumerate() {
+        let (line, record) = record.map_err(|error| format!("line {}: {error}", error.line))?;
         if header_at == Some(at) || record.as_slice().trim().is_empty() {
             continue;
         }
@@ -182,7 +161,7 @@ fn read_csv(text: &str, layout: &SheetLayout, each: EachRow<'_>) -> Result<(), S
                 ));
             }
             if has_swallowed_rows(&record, layout.delimiter.into()) {
-                break;
+                return Err(format!("line {line}: {}", UnclosedQuote { line }));
             }
         }
         let missing = layout.places.iter().enumerate().filter(|(_, at)| **at >= record.len());
@@ -194,27 +173,13 @@ fn read_csv(text: &str, layout: &SheetLayout, each: EachRow<'_>) -> Result<(), S
             content: OtherCells::of(record.iter().map(plain)),
         });
     }
-    Err(format!("line {line}: a quote is not closed"))
-}
-
-/// Removes a Markdown fence around the whole text. The lines keep their numbers.
-fn remove_code_fence(text: &mut String) {
-    const FENCE: &str = "```";
-    let Some((rest, last)) = text.trim_end().rsplit_once('\n') else { return };
-    let body = rest.trim_start();
-    if last.trim() == FENCE && body.starts_with(FENCE) {
-        let start = rest.len() - body.len();
-        let opening = start..start + body.find('\n').unwrap_or(body.len());
-        text.truncate(rest.len());
-        text.replace_range(opening, "");
-    }
+    Ok(())
 }
 
 /// Two stray quotes join all rows between them into one cell.
 fn has_swallowed_rows(record: &StringRecord, delimiter: char) -> bool {
     let mut later_lines = record.iter().flat_map(|cell| cell.split('\n').skip(1));
-    later_lines
-        .any(|line| line == END || line.matches(delimiter).count() >= record.len().max(3) - 1)
+    later_lines.any(|line| line.matches(delimiter).count() >= record.len().max(3) - 1)
 }
 
 /// Removes what makes a spreadsheet treat a number as text.
@@ -223,19 +188,4 @@ fn plain(cell: &str) -> &str {
     let quoted = cell.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
     let marked = cell.strip_prefix('\'').filter(|rest| !rest.ends_with('\''));
     quoted.or(marked).unwrap_or(cell)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_code_fence_is_no_row() {
-        for (text, line) in [("```csv\nid,n\n7,1\n```\n", 3), ("```\n{\"id\":7}\n```", 2)] {
-            let mut rows = Vec::new();
-            let mut collect = |row: SheetRow<'_>| rows.push((row.line, row.cells.concat()));
-            read(text.to_owned(), &["id"], &mut collect).unwrap();
-            assert_eq!(rows, [(line, "7".to_owned())], "{text}");
-        }
-    }
 }

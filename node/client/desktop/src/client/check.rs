@@ -22,7 +22,7 @@ use tollbook_clients::{
 use tollbook_hooks::HookClient;
 use tollbook_terminal::failure::Exit;
 use tollbook_terminal::out::{self, OutputForm, note};
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 
 use super::harmless;
 use super::locate::{self, LocatedFiles};
@@ -298,7 +298,7 @@ fn text_of(path: &Path) -> io::Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new(Vec::new());
     // UTF-16 takes up to twice as many bytes. The parser rejects a text that is too large.
     File::open(path)?.take(2 * JSON_BYTES_MAX as u64 + 4).read_to_end(&mut bytes)?;
-    Ok(Zeroizing::new(String::from_utf8_lossy(&plain(&bytes)).into_owned()))
+    Ok(Zeroizing::new(text_files::decode_lossy(&bytes).into_owned()))
 }
 
 /// Reports a file that other users can change, since they could make the client run any command.

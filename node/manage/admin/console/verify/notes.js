@@ -33,7 +33,6 @@ const NOTE = new RegExp(
   "u",
 );
 const BLANKS = " \t\r\n\xa0\ufeff";
-const DASHES = /^(?:â€”|ΓÇö|ÔÇö|–|--?|\?|\?\?\?) /;
 const PRIME = 2n ** 255n - 19n;
 const ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -53,24 +52,11 @@ function decoded(bytes) {
 async function readLines(from, limit) {
   must(from.size <= 4 * limit, "read", "unreadable", from.path);
   const bytes = await readBytes(from, 0, from.size);
-  const [one, two] = bytes;
-  const isLittle = (one === 0xff && two === 0xfe) || (one > 0 && two === 0);
-  const isBig = (one === 0xfe && two === 0xff) || (one === 0 && two > 0);
-  let text;
-  try {
-    const encoding = isLittle ? "utf-16le" : isBig ? "utf-16be" : "utf-8";
-    text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    const marked = beginsWith(bytes, utf8("\ufeff"));
-    const latin = Array.from(bytes.subarray(marked ? 3 : 0), (byte) => String.fromCharCode(byte));
-    text = latin
-      .join("")
-      .replaceAll("\x97", "—")
-      .replace(/[\x80-\x9f]/g, "\ufffd");
-  }
+  const encoding = { fffe: "utf-16le", feff: "utf-16be" }[hex(bytes.subarray(0, 2))] ?? "utf-8";
+  const text = new TextDecoder(encoding).decode(bytes);
   const lines = trimmed(text)
     .split(text.includes("\n") ? "\n" : "\r")
-    .map((line) => trimmed(line).replaceAll("\xa0", " ").replace(DASHES, "— "));
+    .map((line) => trimmed(line).replaceAll("\xa0", " "));
   return utf8(`${lines.join("\n")}\n`);
 }
 

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use tollbook_base::suggest::nearest;
 use tollbook_gate::token::Token;
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 
 use super::former_names::{self, Spelling};
 use super::{Config, ConfigError, GivenValue, KEYS, Setting, ValueOrigin, keys};
@@ -34,12 +34,11 @@ impl ConfigLayers {
         let name = path.display().to_string();
         let bytes = std::fs::read(path)
             .map_err(|source| ConfigError::Read { path: name.clone(), source })?;
-        let bytes = plain(&bytes);
-        let text = str::from_utf8(&bytes).map_err(|error| ConfigError::Syntax {
-            place: place(&name, &bytes, error.valid_up_to()),
+        let text = text_files::decode(&bytes).map_err(|error| ConfigError::Syntax {
+            place: ValueOrigin::File { path: name.clone(), line: Some(error.line) },
             message: "the text is not UTF-8".to_owned(),
         })?;
-        self.text(&name, text)
+        self.text(&name, &text)
     }
 
     /// Applies the text of a file called `name`.

@@ -1,11 +1,11 @@
 //! The fields of an OSV advisory that matching needs, read from JSON or YAML.
 
-use std::borrow::Cow;
-
 use jiff::Timestamp;
 use jiff::tz::Offset;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+
+use tollbook_audit::text_files;
 
 use crate::package::Ecosystem;
 
@@ -85,8 +85,8 @@ impl<'de> Deserialize<'de> for OsvTime {
 
 impl OsvAdvisory {
     pub(super) fn parse(bytes: &[u8], syntax: AdvisorySyntax) -> Result<Self, String> {
-        let text = decode(bytes).ok_or("the text is not UTF-8")?;
-        let text = text.trim_start_matches('\u{feff}');
+        let text = text_files::decode(bytes).map_err(|_| "the text is not UTF-8")?;
+        let text = &*text;
         if text.trim().is_empty() {
             return Err("the file is empty".to_owned());
         }
@@ -127,15 +127,4 @@ impl OsvPackage {
         let mut registries = [Ecosystem::Npm, Ecosystem::PyPi].into_iter();
         registries.find(|it| it.name().eq_ignore_ascii_case(self.ecosystem.trim()))
     }
-}
-
-/// Reads UTF-8, or the UTF-16 with a byte order mark that Windows PowerShell writes.
-fn decode(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return str::from_utf8(bytes).ok().map(Cow::Borrowed),
-    };
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    char::decode_utf16(units).collect::<Result<_, _>>().ok().map(Cow::Owned)
 }

@@ -13,6 +13,7 @@ use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, readlinkat, statat};
 
+use tollbook_audit::text_files;
 use tollbook_base::clock::{Clock, Moment};
 
 /// The most links in one path, as in Linux.
@@ -94,8 +95,7 @@ impl OpenFolder {
         let mut bytes = Vec::new();
         let mut file = self.open(path).ok()?.take(METADATA_BYTES_MAX);
         file.read_to_end(&mut bytes).ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        (file.limit() > 0).then(|| text.trim_start_matches('\u{feff}').to_owned())
+        (file.limit() > 0).then(|| text_files::decode_lossy(&bytes).into_owned())
     }
 
     /// The sorted names in a folder whose path has no links.

@@ -11,7 +11,9 @@ use tollbook_audit::report::Strictness;
 use tollbook_audit::verify::{ClientReceipt, Depth};
 use tollbook_report::EvidenceQuery;
 use tollbook_verify::folder::LogChoiceArgs;
+use tollbook_verify::report::{self, AuditReportArgs};
 use tollbook_verify::trust::TrustArgs;
+use tollbook_verify::verification::{self, VerificationArgs};
 
 pub(super) use self::calls::{BackupKeyArgs, CallSource, CallSourceArgs};
 use self::cursor::CursorFile;
@@ -89,7 +91,7 @@ pub(super) enum AuditCommand {
     #[command(after_help = "Example:\n  \
         tollbook audit report /var/lib/tollbook --grant ci-bot --since 30d \
         --format html > report.html")]
-    Report(evidence::AuditReportArgs),
+    Report(AuditReportArgs),
     /// Export audit records and a report to a folder for offline verification
     ///
     /// With --grant or --user, the folder has only their records, with proofs. Otherwise it has the
@@ -291,36 +293,7 @@ pub(super) struct AuditVerifyArgs {
     #[arg(env = "TOLLBOOK_DIR", value_name = "DIR")]
     dir: PathBuf,
     #[command(flatten)]
-    trust: TrustArgs,
-    /// Signed checkpoint that you saved earlier; the audit log must extend it
-    #[arg(long, value_name = "CHECKPOINT")]
-    known: Option<PathBuf>,
-    /// Archive of pruned segments, to verify together with the audit log
-    #[arg(long, value_name = "DIR")]
-    archive: Option<PathBuf>,
-    /// Check only the hash chain; this is fast, but verifies no signatures
-    #[arg(long)]
-    chain: bool,
-    /// Start at the segment that contains this record; the stored tiles cover earlier segments
-    #[arg(long, value_name = "INDEX")]
-    from: Option<u64>,
-    /// Stop after the segment with the first checkpoint that covers this record
-    #[arg(long, value_name = "INDEX")]
-    to: Option<u64>,
-    /// Receipt that a client got with a response; the audit log must contain that record
-    #[arg(long, value_name = "LOG:INDEX:FRAME")]
-    seen: Option<ClientReceipt>,
-    /// Number of threads [default: one per core]
-    #[arg(long, value_name = "N")]
-    jobs: Option<NonZero<usize>>,
-    /// Exit with 4 if the result is `exceptions`
-    #[arg(long)]
-    strict: bool,
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    log: LogChoiceArgs,
+    options: VerificationArgs,
 }
 
 pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> {
@@ -339,7 +312,7 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
         AuditCommand::Export(export) => evidence::export(&export),
         AuditCommand::Recheck(recheck) => recheck::run(&recheck, output),
         AuditCommand::Reconcile(args) => recheck::run_reconcile(&args, output),
-        AuditCommand::Report(report) => evidence::report(&report),
+        AuditCommand::Report(report) => Ok(report::run(&report)?),
         AuditCommand::Erase(erase) => disclosure::erase(erase, output),
         AuditCommand::Prove(prove) => proof::prove(prove),
         AuditCommand::Prune(prune) => prune::prune(prune, output),
@@ -348,7 +321,9 @@ pub(super) fn run(audit: AuditCommand, output: Output) -> Result<Exit, Failure> 
         AuditCommand::Hold(command) => retention::hold(command, output),
         AuditCommand::Tail(args) => tail(args, output),
         AuditCommand::Search(search) => self::search(search, output),
-        AuditCommand::Verify(verify) => self::verify(verify, output),
+        AuditCommand::Verify(verify) => {
+            Ok(verification::run(&verify.dir, &verify.options, output)?)
+        }
         AuditCommand::Witness(witness) => witness::run(witness),
     }
 }
@@ -428,26 +403,4 @@ fn records(
         out::text("]\n")?;
     }
     Ok(!first)
-}
-
-fn verify(verify: AuditVerifyArgs, output: Output) -> Result<Exit, Failure> {
-    let depth = if verify.chain { Depth::Chain } else { Depth::Full };
-    let options = VerifyOptions {
-        known: verify.known,
-        archive: verify.archive,
-        depth,
-        jobs: verify.jobs,
-        from: verify.from,
-        to: verify.to,
-        seen: verify.seen,
-        ..verify.trust.options()
-    };
-    let strictness = if verify.strict { Strictness::Strict } else { Strictness::Lenient };
-    let report = verify.log.verify(&verify.dir, &options)?;
-    let printed = if verify.json || output != Output::Table {
-        out::line(&report.to_json())
-    } else {
-        out::text(&report.to_string())
-    };
-    out::verdict(&report.assess(strictness), printed)
 }

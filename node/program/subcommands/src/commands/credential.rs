@@ -233,11 +233,12 @@ pub(super) fn value(flag: &'static str, from: &str) -> Result<Zeroizing<String>,
     let mut bytes = Zeroizing::new(Vec::new());
     let read = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
     read.map_err(|_| wrong(flag))?;
-    let text = String::from_utf8(text_files::plain(&bytes).into_owned());
-    text.map(Zeroizing::new).map_err(|_| Failure::Argument {
-        name: flag,
-        found: "-".to_owned(),
-        wanted: "text in UTF-8 or UTF-16 on standard input",
+    text_files::decode(&bytes).map(|text| Zeroizing::new(text.into_owned())).map_err(|_| {
+        Failure::Argument {
+            name: flag,
+            found: "-".to_owned(),
+            wanted: "text in UTF-8 or UTF-16 on standard input",
+        }
     })
 }
 

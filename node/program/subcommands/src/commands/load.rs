@@ -14,7 +14,6 @@ use tollbook_load::report::LoadReport;
 use tollbook_load::{
     ConnectionReuse, LoadCall, LoadOptions, LoadProgress, LoadTestError, Pace, page, show,
 };
-use tollbook_upstream::text_files::plain;
 
 use self::display::{ProgressPrinter, differences, print};
 use self::flags::{
@@ -22,6 +21,7 @@ use self::flags::{
     read_token,
 };
 use super::run::{failure, runtime};
+use super::text_file::decode_file;
 use super::{Exit, Failure, Output, out, warn};
 use crate::client::check_encrypted;
 
@@ -230,7 +230,7 @@ fn report(asked: &Compare, output: Output) -> Result<Exit, Failure> {
 fn read(path: &Path) -> Result<LoadReport, Failure> {
     let bytes =
         std::fs::read(path).map_err(|source| Failure::File { path: path.to_owned(), source })?;
-    let text = String::from_utf8_lossy(&plain(&bytes)).into_owned();
+    let text = decode_file(path, &bytes)?;
     LoadReport::read(&text).map_err(|source| {
         let path = path.to_owned();
         failure("TB-LOAD-REPORT", Exit::Usage, UnreadableReport { path, source })

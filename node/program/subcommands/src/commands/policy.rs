@@ -2,17 +2,19 @@
 //! policies.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read as _};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use tollbook_api::{self as api, Finding, PolicyApplied, PolicyRevision, PolicyText};
+use tollbook_audit::text_files::without_mark;
 use tollbook_policy::limits::POLICY_BYTES;
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 
 pub(super) use self::call::text_of;
+use super::text_file::decode_file;
 use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
 
@@ -393,7 +395,7 @@ fn show(asked: PolicyShowArgs, revision: Option<u64>, output: Output) -> Result<
     match output {
         Output::Table => {
             let text = policy.text.as_deref().unwrap_or_default();
-            let text = text.trim_start_matches('\u{feff}').trim_end();
+            let text = without_mark(text).trim_end();
             out::text(&format!("{text}\n"))?;
         }
         Output::Json | Output::Jsonl => out::json(&policy)?,
@@ -446,35 +448,25 @@ fn api_all(findings: &[tollbook_policy::Finding]) -> Vec<Finding> {
 /// Reads a policy file. An oversized file is read only far enough for the parser to report its
 /// size.
 fn read_text(path: &Path) -> Result<String, Failure> {
-    let bytes = read_bytes(path)?;
-    String::from_utf8(bytes).map_err(|error| {
-        let at = error.utf8_error().valid_up_to();
-        let source =
-            io::Error::new(io::ErrorKind::InvalidData, format!("invalid UTF-8 at byte {at}"));
-        Failure::File { path: path.to_owned(), source }
-    })
+    decode_file(path, &read_bytes(path)?)
 }
 
-/// Reads the bytes for [`read_text`]. Truncation happens only beyond the size limit, and at a
-/// character boundary.
+/// Reads the bytes for [`read_text`].
 fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     let failed = |source| Failure::File { path: path.to_owned(), source };
+    // UTF-16 takes up to twice as many bytes, and a few more show that the file is too large.
+    let limit = 2 * (POLICY_BYTES as u64 + 4);
+    read_limited(File::open(path).map_err(failed)?, limit).map_err(failed)
+}
+
+/// Reads at most `limit` bytes. The cut may split a character, so a longer file is made valid text:
+/// its parser then reports its size, and not its encoding.
+fn read_limited(source: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    // Room for a four-byte character and one more byte.
-    let most = POLICY_BYTES + 5;
-    let file = File::open(path).map_err(failed)?;
-    // UTF-16 takes up to twice as many bytes.
-    file.take(2 * most as u64).read_to_end(&mut bytes).map_err(failed)?;
-    let mut bytes = plain(&bytes).into_owned();
-    bytes.truncate(most);
-    if bytes.len() == most {
-        let valid = match std::str::from_utf8(&bytes) {
-            Ok(text) => text.len(),
-            Err(error) => error.valid_up_to(),
-        };
-        if valid > POLICY_BYTES {
-            bytes.truncate(valid);
-        }
+    let mut source = source.take(limit);
+    source.read_to_end(&mut bytes)?;
+    if source.limit() == 0 {
+        return Ok(text_files::decode_lossy(&bytes).replace('\0', " ").into_bytes());
     }
     Ok(bytes)
 }

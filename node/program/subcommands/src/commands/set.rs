@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 
 use tollbook_api::{Finding, KnownSet, SetAddition, SetChanged, SetList, SetRemoval};
 use tollbook_policy::ValueKind;
-use tollbook_upstream::text_files::plain;
 
 use super::run::failure;
+use super::text_file::decode_file;
 use super::{Exit, Failure, NodeArgs, Output, note, one_of, out, warn};
 use crate::client::ClientError;
 
@@ -228,13 +228,9 @@ fn read_values(path: &Path) -> Result<Vec<(String, String)>, Failure> {
         let why = format!("it exceeds {} MiB; split it", FILE_BYTES_MAX >> 20);
         return Err(failed(io::Error::other(why)));
     }
-    let text = String::from_utf8_lossy(&plain(&bytes)).replace("\r\n", "\n");
+    let text = decode_file(path, &bytes)?.replace("\r\n", "\n");
     let mut values = Vec::new();
     for (line, number) in text.split(['\n', '\r']).zip(1_u32..) {
-        if line.contains([char::REPLACEMENT_CHARACTER, '\0']) {
-            let why = format!("line {number} is not UTF-8 or UTF-16 text; save the file as UTF-8");
-            return Err(failed(io::Error::other(why)));
-        }
         // Joined files have a byte order mark in the middle, and spreadsheets may quote each cell.
         let line = line.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
         let quoted = line.strip_prefix('"').and_then(|it| it.strip_suffix('"'));

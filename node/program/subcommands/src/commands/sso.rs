@@ -169,8 +169,7 @@ fn read(path: &Path) -> Result<String, Failure> {
         if file.take(OAUTH_TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)? > OAUTH_TEXT_BYTES {
             return Err(io::Error::other("it is larger than 1 MiB"));
         }
-        String::from_utf8(text_files::plain(&bytes).into_owned())
-            .map_err(|_| io::Error::other("it is not UTF-8; save it as UTF-8"))
+        text_files::decode(&bytes).map(String::from).map_err(io::Error::other)
     });
     text.map_err(|source| Failure::File { path: path.to_owned(), source })
 }

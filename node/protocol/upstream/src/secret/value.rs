@@ -23,7 +23,12 @@ impl SecretValue {
     /// Reads a value without the byte order mark and the white space that editors put around it.
     pub fn parse(bytes: &[u8], reference: &Reference) -> Result<Self, SecretError> {
         let reference = || reference.clone();
-        let bytes = Zeroizing::new(text_files::value(bytes).into_owned());
+        let Ok(saved) = text_files::decode(bytes).map(|text| Zeroizing::new(text.into_owned()))
+        else {
+            return Err(SecretError::Unprintable { reference: reference() });
+        };
+        let text = text_files::trim(&saved);
+        let bytes = Zeroizing::new(text.as_bytes().to_vec());
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(SecretError::TooLong { reference: reference() });
         }
@@ -31,9 +36,7 @@ impl SecretValue {
             return Err(SecretError::Empty { reference: reference() });
         }
         let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\r\n".contains(byte);
-        if bytes.iter().any(is_control)
-            || str::from_utf8(&bytes).is_ok_and(|text| text.contains(is_unseen))
-        {
+        if bytes.iter().any(is_control) || text.contains(is_unseen) {
             return Err(SecretError::Unprintable { reference: reference() });
         }
         Ok(match HeaderValue::from_bytes(&bytes) {

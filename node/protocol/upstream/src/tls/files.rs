@@ -9,7 +9,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use zeroize::Zeroizing;
 
-use crate::text_files::plain;
+use crate::text_files::decode_lossy;
 
 /// A bundle of all public CAs has about 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -186,7 +186,7 @@ fn text_of(bytes: &[u8], der: TlsFileFault) -> Result<Zeroizing<String>, TlsFile
         Some(_) => return Err(der),
         None => {}
     }
-    let decoded = Zeroizing::new(String::from_utf8_lossy(&plain(bytes)).into_owned());
+    let decoded = Zeroizing::new(decode_lossy(bytes).into_owned());
     if decoded.trim().is_empty() {
         return Err(TlsFileFault::Empty);
     }

@@ -22,7 +22,7 @@ pub(super) enum CedarToken<'t> {
 /// Each token with its offset. The last one is `End`.
 pub(super) fn tokens(text: &str) -> Result<Vec<(usize, CedarToken<'_>)>, CedarSyntaxError> {
     let mut all = Vec::new();
-    let mut rest = text.trim_start_matches('\u{feff}');
+    let mut rest = text;
     loop {
         rest = rest.trim_start();
         let at = text.len() - rest.len();

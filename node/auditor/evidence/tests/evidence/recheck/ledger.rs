@@ -61,8 +61,9 @@ fn a_file_gives_the_same_result_however_it_was_saved_or_an_error_that_says_why()
         "{\"data\":[\n{\"id\":7,\"amount\":1.2345e3},\n{\"id\":8,\"amount\":1E3}]}",
         "|id|amount|\n-----------\n|7|1234.5|\nSecond quarter 2026\n|8|1000|\n|*|2234.5|",
     ] {
-        let little = Vec::from_iter(file.encode_utf16().flat_map(u16::to_le_bytes));
-        let big = Vec::from_iter(file.encode_utf16().flat_map(u16::to_be_bytes));
+        let marked = format!("\u{feff}{}", file.trim_start_matches('\u{feff}'));
+        let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        let big = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
         for bytes in [file.as_bytes(), &little, &big] {
             assert_eq!(read(bytes), "matched 2", "{file}");
         }

@@ -1,282 +1,208 @@
-//! Parses the command lines that only this program has.
+//! The command line. Commands that `tollbook audit` has too share their arguments with it.
 
-use std::ffi::OsStr;
 use std::path::PathBuf;
 
-use lexopt::{Arg::Long, Arg::Short, Arg::Value, Parser, ValueExt as _};
+use clap::{Args, Parser, Subcommand};
 
-use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_audit::report::Strictness;
-use tollbook_audit::verify::Depth;
-use tollbook_report::{EvidenceQuery, Format};
-use tollbook_verify::folder::LogChoiceArgs;
-use tollbook_verify::report::ReportChoices;
-use tollbook_verify::trust::TrustArgs;
+use tollbook_verify::access::AccessTimeArgs;
+use tollbook_verify::calls::CallListArgs;
+use tollbook_verify::failure::CommandFailure;
+use tollbook_verify::folder::{LogChoiceArgs, OpenedLog};
+use tollbook_verify::out::{ListFormat, Output};
+use tollbook_verify::recheck::RecheckArgs;
+use tollbook_verify::reconcile::ReconcileArgs;
+use tollbook_verify::report::{AuditReportArgs, EvidenceFilterArgs};
+use tollbook_verify::verification::VerificationArgs;
 
-use crate::commands::LogDirArgs;
+pub(crate) const EXECUTABLE: &str = "tollbook-verify";
 
-/// A parsed command line.
-pub(crate) enum Task {
-    Export { dir: LogDirArgs, out: PathBuf, wanted: EvidenceQuery, options: VerifyOptions },
-    Help,
-    Proof(ProofTask),
-    Report { dir: LogDirArgs, choices: ReportChoices },
-    Verify { dir: LogDirArgs, options: VerifyOptions, strictness: Strictness, json: bool },
-    Version,
+/// Verify a Tollbook audit log offline
+///
+/// Exits with 0 if it is valid, perhaps with exceptions; 2 for a usage error; 3 if it is tampered,
+/// diverged, damaged or violated; and 4 if it is incomplete or unreadable.
+#[derive(Debug, Parser)]
+#[command(name = EXECUTABLE, version, max_term_width = 100)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(disable_help_subcommand = true)]
+#[command(override_usage = "tollbook-verify DIR [OPTIONS]\n       tollbook-verify COMMAND ...")]
+#[command(after_help = "Example:\n  \
+    tollbook-verify evidence --trust my-trust.policy --known my-earlier-checkpoint")]
+pub(crate) struct VerifierCommandLine {
+    #[command(subcommand)]
+    pub(crate) command: Option<VerifierCommand>,
+    /// Data directory, its log/ folder, backup, export or downloaded archive. For a folder that has
+    /// a command's name, write `./report`
+    #[arg(value_name = "DIR", required_unless_present = "proof")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Check this proof instead of a directory, as `check-proof` does
+    #[arg(long, value_name = "FILE", conflicts_with = "dir", requires = "trust")]
+    pub(crate) proof: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) verification: VerificationArgs,
+    /// Output format
+    #[arg(long, global = true, value_enum, value_name = "FORMAT", default_value = "table")]
+    pub(crate) output: Output,
 }
 
-/// A command about one proof, disclosure or cosignature.
-pub(crate) enum ProofTask {
-    Attach { dir: PathBuf, note: PathBuf, trust: PathBuf },
-    Check { proof: PathBuf, trust: PathBuf, known: Option<PathBuf> },
-    Consistency { dir: LogDirArgs, known: Option<PathBuf> },
-    Disclosure { file: PathBuf, trust: PathBuf, value: DisclosedValue },
-    NewWitness { name: String, key: PathBuf },
-    Prove { dir: LogDirArgs, wanted: dir::RecordToProve },
-    Witness { request: PathBuf, trust: PathBuf, kept: PathBuf, key: PathBuf },
+#[derive(Debug, Subcommand)]
+pub(crate) enum VerifierCommand {
+    /// Show who could call which server and tools, under which policy, at one time
+    ///
+    /// Exits with 4, and says why, if the audit log cannot give the whole answer.
+    #[command(after_help = "Example:\n  tollbook-verify access evidence --at 2026-04-01")]
+    Access {
+        #[command(flatten)]
+        of: LogDirArgs,
+        #[command(flatten)]
+        time: AccessTimeArgs,
+        /// Like --output, but also offers CSV
+        #[arg(long, value_enum, value_name = "FORMAT")]
+        format: Option<ListFormat>,
+    },
+    /// List the calls that match all filters, oldest first, with decision and outcome
+    #[command(after_help = "Example:\n  \
+        tollbook-verify calls evidence --decision deny --format csv > denied.csv")]
+    Calls {
+        #[command(flatten)]
+        of: LogDirArgs,
+        #[command(flatten)]
+        list: Box<CallListArgs>,
+    },
+    /// Check that every allowed call complied with its policy
+    ///
+    /// Verifies the audit log, evaluates its calls again, and recomputes quotas, label counters and
+    /// approvals. Exits with 0 if every call is confirmed, 3 if one should not have passed or the
+    /// audit log was tampered with, and 4 if some calls cannot be checked.
+    #[command(after_help = "Example:\n  \
+        tollbook-verify recheck evidence --identity auditor-key.txt --trust trust.policy")]
+    Recheck(Box<RecheckArgs>),
+    /// Compare the calls with a ledger, to find what bypassed the gateway
+    ///
+    /// Verifies the audit log, and lists rows without a call, calls without a row, duplicates and
+    /// differences. Exits with 0 if everything matches, 3 if there are exceptions or the audit log
+    /// was tampered with, and 4 if some rows or calls cannot be checked.
+    #[command(after_help = "Example:\n  \
+        tollbook-verify reconcile evidence refunds.csv -i key.txt --tool create_refund \
+        --match id=result.id")]
+    Reconcile(Box<ReconcileArgs>),
+    /// Print the results of the verification and the recheck, and who did what
+    Report(AuditReportArgs),
+    /// Create a folder with the audit log, its report and instructions to verify them
+    ///
+    /// With --grant or --user, the folder has only those grants' records in the period, and a proof
+    /// for them. Otherwise it has the whole audit log, and the period applies to the report.
+    Export {
+        /// Data directory, backup, export or downloaded archive
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+        /// The folder to create
+        #[arg(value_name = "OUT")]
+        out: PathBuf,
+        #[command(flatten)]
+        of: EvidenceFilterArgs,
+    },
+    #[command(flatten)]
+    Proof(ProofCommand),
 }
 
-/// The disclosed value: in a file, or given on the command line.
-pub(crate) enum DisclosedValue {
-    File(PathBuf),
-    Text(String),
+/// The commands about one proof, disclosure or cosignature.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ProofCommand {
+    /// Print an inclusion proof for one record
+    Prove {
+        #[command(flatten)]
+        of: LogDirArgs,
+        /// The call whose intent record to prove
+        #[arg(
+            long,
+            value_name = "ID",
+            required_unless_present = "index",
+            conflicts_with = "index"
+        )]
+        call: Option<String>,
+        /// The index of the record to prove
+        #[arg(long, value_name = "N")]
+        index: Option<u64>,
+    },
+    /// Print a proof that the audit log extends a checkpoint
+    Consistency {
+        #[command(flatten)]
+        of: LogDirArgs,
+        /// An earlier checkpoint; without one, the proof is the first request for a new witness
+        #[arg(value_name = "CHECKPOINT")]
+        known: Option<PathBuf>,
+    },
+    /// Check either kind of proof without the audit log, and print its record
+    CheckProof {
+        /// The output of `prove` or `consistency`
+        #[arg(value_name = "FILE")]
+        proof: PathBuf,
+        /// Your own copy of the trust file
+        #[arg(long, value_name = "FILE")]
+        trust: PathBuf,
+        /// The checkpoint that the audit log must extend, for the output of `consistency`
+        #[arg(long, value_name = "CHECKPOINT")]
+        known: Option<PathBuf>,
+    },
+    /// Check that a call had this value
+    CheckDisclosure {
+        /// The output of `tollbook audit disclose`
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Your own copy of the trust file
+        #[arg(long, value_name = "FILE")]
+        trust: PathBuf,
+        /// The value as the call had it
+        #[arg(long, value_name = "JSON", allow_hyphen_values = true)]
+        #[arg(required_unless_present = "value_file", conflicts_with = "value_file")]
+        value: Option<String>,
+        /// A file with the value
+        #[arg(long, value_name = "FILE")]
+        value_file: Option<PathBuf>,
+    },
+    /// Cosign a checkpoint if it extends the one that you keep, and print it
+    Witness {
+        /// The output of `consistency`
+        #[arg(value_name = "REQUEST", required_unless_present = "new")]
+        request: Option<PathBuf>,
+        /// Your own copy of the trust file
+        #[arg(long, value_name = "FILE", required_unless_present = "new")]
+        trust: Option<PathBuf>,
+        /// The file with the last checkpoint that you signed; it gets the new one
+        #[arg(long, value_name = "CHECKPOINT", required_unless_present = "new")]
+        kept: Option<PathBuf>,
+        /// The file with your key
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+        /// Create a key with this name instead, and print its line for trust files
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["request", "trust", "kept"])]
+        new: Option<String>,
+    },
+    /// Add a witness's signature to a checkpoint of the audit log
+    Attach {
+        /// Data directory, or its log/ folder
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+        /// The output of `witness`
+        #[arg(value_name = "CHECKPOINT")]
+        note: PathBuf,
+        /// Trust file that lists the witness [default: DIR/trust.policy]
+        #[arg(long, value_name = "FILE")]
+        trust: Option<PathBuf>,
+    },
 }
 
-pub(crate) fn parse(mut args: Parser) -> Result<Task, lexopt::Error> {
-    let commands = [
-        "attach",
-        "check-disclosure",
-        "check-proof",
-        "consistency",
-        "export",
-        "prove",
-        "report",
-        "witness",
-    ];
-    let is_command = |arg: &OsStr| commands.iter().any(|command| arg == *command);
-    let command = args.try_raw_args().and_then(|mut raw| raw.next_if(is_command));
-    match command.as_ref().and_then(|command| command.to_str()) {
-        None => parse_verify(args),
-        Some("witness") => parse_witness(args),
-        Some("export") => parse_evidence(false, args),
-        Some("report") => parse_evidence(true, args),
-        Some(command) => parse_proof(command, args),
-    }
+#[derive(Args, Debug)]
+pub(crate) struct LogDirArgs {
+    /// Export, backup, data directory or downloaded archive
+    #[arg(value_name = "DIR")]
+    pub(crate) dir: PathBuf,
+    #[command(flatten)]
+    pub(crate) log: LogChoiceArgs,
 }
 
-/// The options of the commands about one proof, disclosure or cosignature.
-#[derive(Default)]
-struct ProofOptions {
-    paths: Vec<PathBuf>,
-    trust: Option<PathBuf>,
-    known: Option<PathBuf>,
-    call: Option<String>,
-    index: Option<u64>,
-    value: Option<String>,
-    value_file: Option<PathBuf>,
-    log: LogChoiceArgs,
-}
-
-fn parse_proof(command: &str, mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut given = ProofOptions::default();
-    while let Some(arg) = args.next()? {
-        match (command, arg) {
-            (_, Short('h') | Long("help")) => return Ok(Task::Help),
-            ("prove", Long("call")) => once(&mut given.call, args.value()?.string()?)?,
-            ("prove", Long("index")) => once(&mut given.index, args.value()?.parse::<u64>()?)?,
-            ("consistency" | "prove", Long("log-id")) => {
-                once(&mut given.log.log_id, args.value()?.string()?)?;
-            }
-            ("check-proof", Long("known")) => once(&mut given.known, args.value()?)?,
-            ("check-disclosure", Long("value")) => {
-                once(&mut given.value, args.value()?.string()?)?;
-            }
-            ("check-disclosure", Long("value-file")) => {
-                once(&mut given.value_file, args.value()?)?;
-            }
-            ("attach" | "check-disclosure" | "check-proof", Long("trust")) => {
-                once(&mut given.trust, args.value()?)?;
-            }
-            (_, Value(path)) => given.paths.push(path.into()),
-            (_, arg) => return Err(arg.unexpected()),
-        }
-    }
-    given.ask(command).map(Task::Proof)
-}
-
-impl ProofOptions {
-    fn ask(self, command: &str) -> Result<ProofTask, lexopt::Error> {
-        let mut paths = self.paths.into_iter();
-        let first = paths.next();
-        let second = paths.next();
-        let takes_two = matches!(command, "attach" | "consistency");
-        if paths.next().is_some() || (second.is_some() && !takes_two) {
-            return Err(format!("too many arguments for `{command}`").into());
-        }
-        let first = first.ok_or_else(|| format!("`{command}` needs a directory or a file"))?;
-        let trust = self.trust;
-        let log = self.log;
-        let given =
-            || format!("`{command}` needs `--trust FILE`, the file that lists the trusted keys");
-        Ok(match command {
-            "attach" => ProofTask::Attach {
-                note: second.ok_or("`attach` needs the checkpoint that the witness signed")?,
-                trust: trust.unwrap_or_else(|| dir::default_trust_path(&first)),
-                dir: first,
-            },
-            "check-disclosure" => ProofTask::Disclosure {
-                file: first,
-                trust: trust.ok_or_else(given)?,
-                value: match (self.value, self.value_file) {
-                    (Some(text), None) => DisclosedValue::Text(text),
-                    (None, Some(path)) => DisclosedValue::File(path),
-                    (_, _) => {
-                        return Err("`check-disclosure` needs `--value` or `--value-file`".into());
-                    }
-                },
-            },
-            "check-proof" => ProofTask::Check {
-                proof: first,
-                trust: trust.ok_or_else(given)?,
-                known: self.known,
-            },
-            "consistency" => {
-                ProofTask::Consistency { dir: LogDirArgs { dir: first, log }, known: second }
-            }
-            _ => ProofTask::Prove {
-                dir: LogDirArgs { dir: first, log },
-                wanted: match (self.call, self.index) {
-                    (Some(call), None) => dir::RecordToProve::Call(call),
-                    (None, Some(index)) => dir::RecordToProve::Index(index),
-                    (_, _) => return Err("`prove` needs `--call ID` or `--index N`".into()),
-                },
-            },
-        })
-    }
-}
-
-fn parse_verify(mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut dir: Option<PathBuf> = None;
-    let mut options = TrustArgs::default().options();
-    let mut strictness = Strictness::Lenient;
-    let mut json = false;
-    let mut log = LogChoiceArgs::default();
-    let mut proof: Option<PathBuf> = None;
-    while let Some(arg) = args.next()? {
-        match arg {
-            Short('h') | Long("help") => return Ok(Task::Help),
-            Short('V') | Long("version") => return Ok(Task::Version),
-            Long("archive") => once(&mut options.archive, args.value()?)?,
-            Long("chain") => options.depth = Depth::Chain,
-            Long("from") => options.from = Some(args.value()?.parse()?),
-            Long("jobs") => options.jobs = Some(args.value()?.parse()?),
-            Long("json") => json = true,
-            Long("known") => once(&mut options.known, args.value()?)?,
-            Long("log-id") => once(&mut log.log_id, args.value()?.string()?)?,
-            Long("proof") => once(&mut proof, args.value()?)?,
-            Long("seen") => options.seen = Some(args.value()?.parse()?),
-            Long("strict") => strictness = Strictness::Strict,
-            Long("to") => options.to = Some(args.value()?.parse()?),
-            Long("trust") => once(&mut options.trust, args.value()?)?,
-            Long("trust-included") => options.needs_own_trust = false,
-            Value(value) => once(&mut dir, value)?,
-            Short(_) | Long(_) => return Err(arg.unexpected()),
-        }
-    }
-    match (dir, proof, options.trust.take()) {
-        (Some(dir), None, trust) => Ok(Task::Verify {
-            dir: LogDirArgs { dir, log },
-            options: VerifyOptions { trust, ..options },
-            strictness,
-            json,
-        }),
-        (None, Some(proof), Some(trust)) => {
-            Ok(Task::Proof(ProofTask::Check { proof, trust, known: options.known }))
-        }
-        (None, Some(_), None) => {
-            Err("checking a proof needs `--trust FILE`, the file that lists the trusted keys"
-                .into())
-        }
-        (Some(_), Some(_), _) => Err("give a directory or a proof, not both".into()),
-        (None, None, _) => Err("give the directory to verify".into()),
-    }
-}
-
-fn parse_evidence(is_report: bool, mut args: Parser) -> Result<Task, lexopt::Error> {
-    let mut options = TrustArgs::default().options();
-    let mut skips_recheck = false;
-    let mut dir = None::<PathBuf>;
-    let mut out = None::<PathBuf>;
-    let mut identity = None::<PathBuf>;
-    let mut log = LogChoiceArgs::default();
-    let [mut grant, mut user, mut from, mut to, mut format] = [const { None::<String> }; 5];
-    let mut execution = None::<String>;
-    while let Some(arg) = args.next()? {
-        match arg {
-            Short('h') | Long("help") => return Ok(Task::Help),
-            Long("execution") if is_report => once(&mut execution, args.value()?.string()?)?,
-            Long("format") if is_report => once(&mut format, args.value()?.string()?)?,
-            Long("since") => once(&mut from, args.value()?.string()?)?,
-            Long("grant") => once(&mut grant, args.value()?.string()?)?,
-            Long("known") => once(&mut options.known, args.value()?)?,
-            Long("identity") | Short('i') if is_report => once(&mut identity, args.value()?)?,
-            Long("log-id") => once(&mut log.log_id, args.value()?.string()?)?,
-            Long("no-recheck") if is_report => skips_recheck = true,
-            Long("until") => once(&mut to, args.value()?.string()?)?,
-            Long("trust") => once(&mut options.trust, args.value()?)?,
-            Long("trust-included") => options.needs_own_trust = false,
-            Long("user") => once(&mut user, args.value()?.string()?)?,
-            Value(value) if dir.is_none() => once(&mut dir, value)?,
-            Value(value) if !is_report => once(&mut out, value)?,
-            Short(_) | Long(_) | Value(_) => return Err(arg.unexpected()),
-        }
-    }
-    let wanted = EvidenceQuery::new(grant.as_deref(), from.as_deref(), to.as_deref());
-    let wanted = wanted.and_then(|wanted| wanted.of_execution(execution.as_deref()));
-    let wanted = wanted.map_err(|error| error.to_string())?;
-    let wanted = wanted.of_user(user.as_deref());
-    let format = Format::parse(format.as_deref().unwrap_or("text"));
-    let format = format.ok_or("`--format` must be text, csv, json or html")?;
-    match (dir.map(|dir| LogDirArgs { dir, log }), out) {
-        (Some(dir), None) if is_report => {
-            let choices = ReportChoices { wanted, options, format, identity, skips_recheck };
-            Ok(Task::Report { dir, choices })
-        }
-        (Some(dir), Some(out)) => Ok(Task::Export { dir, out, wanted, options }),
-        (_, _) if is_report => Err("`report` needs exactly one directory".into()),
-        (_, _) => Err("`export` needs the audit log's directory and a new output directory".into()),
-    }
-}
-
-fn parse_witness(mut args: Parser) -> Result<Task, lexopt::Error> {
-    let [mut request, mut trust, mut kept, mut key] = [const { None::<PathBuf> }; 4];
-    let mut name: Option<String> = None;
-    while let Some(arg) = args.next()? {
-        match arg {
-            Short('h') | Long("help") => return Ok(Task::Help),
-            Long("kept") => once(&mut kept, args.value()?)?,
-            Long("key") => once(&mut key, args.value()?)?,
-            Long("new") => once(&mut name, args.value()?.string()?)?,
-            Long("trust") => once(&mut trust, args.value()?)?,
-            Value(value) => once(&mut request, value)?,
-            Short(_) | Long(_) => return Err(arg.unexpected()),
-        }
-    }
-    match (name, request, trust, kept, key) {
-        (Some(name), None, None, None, Some(key)) => {
-            Ok(Task::Proof(ProofTask::NewWitness { name, key }))
-        }
-        (None, Some(request), Some(trust), Some(kept), Some(key)) => {
-            Ok(Task::Proof(ProofTask::Witness { request, trust, kept, key }))
-        }
-        _ => Err("`witness` needs a request, `--trust`, `--key` and `--kept`; or `--new`".into()),
-    }
-}
-
-/// Sets an option, and fails if it is already set.
-fn once<T: From<V>, V>(place: &mut Option<T>, value: V) -> Result<(), lexopt::Error> {
-    match place.replace(value.into()) {
-        Some(_) => Err("an option is repeated, or there are too many directories".into()),
-        None => Ok(()),
+impl LogDirArgs {
+    pub(crate) fn open(&self) -> Result<OpenedLog, CommandFailure> {
+        self.log.open(&self.dir)
     }
 }

@@ -2,7 +2,6 @@
 //! `FORMAT.md`.
 
 mod arguments;
-mod commands;
 
 use std::error::Error;
 use std::fmt::Display;
@@ -11,121 +10,37 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use lexopt::Parser;
+use clap::Parser as _;
 
-use tollbook_audit::dir::{self, CheckError, CheckedProof, ProveError, VerifyOptions};
+use tollbook_audit::dir::{
+    self, CheckError, CheckedProof, ProveError, RecordToProve, VerifyOptions,
+};
 use tollbook_audit::report::Strictness;
 use tollbook_audit::verdict::Verdict;
 use tollbook_evidence::recheck::RecheckSurvey;
 use tollbook_report::{Evidence, EvidenceQuery, ExportError, stage_export};
+use tollbook_verify::calls::{self, CallFiles, search_failure};
 use tollbook_verify::failure::{CommandFailure, Exit};
-use tollbook_verify::{out, progress, report};
+use tollbook_verify::history::history_of;
+use tollbook_verify::out::Output;
+use tollbook_verify::{access, out, progress, recheck, reconcile, report, verification};
 
-use self::arguments::{DisclosedValue, ProofTask, Task, parse};
-
-const USAGE: u8 = 2;
-
-const HELP: &str = "\
-Verify a Tollbook audit log offline.
-
-Usage: tollbook-verify DIR [--trust FILE] [--known CHECKPOINT] [--chain] [--strict] [--json]
-                       [--jobs N] [--from INDEX] [--to INDEX] [--seen LOG:INDEX:FRAME]
-       tollbook-verify calls DIR [--user U] [--tool T] [--since T] [--format F] ...
-       tollbook-verify access DIR [--at T] [--format F]
-       tollbook-verify recheck DIR [--identity FILE] [--trust FILE] [--against POLICY] ...
-       tollbook-verify reconcile DIR FILE --tool T --match COLUMN=PATH [--identity FILE] ...
-       tollbook-verify report DIR [--grant G] [--user U] [--since T] [--until T] [--format F]
-                       [--execution E] [--identity FILE] [--trust FILE] [--known CHECKPOINT]
-       tollbook-verify export DIR OUT [--grant G] [--user U] [--since T] [--until T]
-                       [--trust FILE] [--known CHECKPOINT]
-       tollbook-verify prove DIR --call ID | --index N
-       tollbook-verify consistency DIR [CHECKPOINT]
-       tollbook-verify check-proof FILE --trust FILE [--known CHECKPOINT]
-       tollbook-verify check-disclosure FILE --trust FILE --value JSON | --value-file FILE
-       tollbook-verify witness REQUEST --trust FILE --key FILE --kept CHECKPOINT
-       tollbook-verify witness --new NAME --key FILE
-       tollbook-verify attach DIR CHECKPOINT [--trust FILE]
-
-  DIR           a node's data directory or its log/, a backup, an export, or a downloaded
-                archive; only `attach` writes to it
-  --log-id ID   the audit log to read, if DIR is an archive that has several
-  --trust FILE  your own copy of the trusted keys (C2SP tlog-policy); only a node's data
-                directory verifies without it
-  --trust-included
-                accept DIR/trust.policy, although it does not prove who signed the records
-  --known CHECKPOINT
-                a signed checkpoint that you saved earlier; the log must extend it
-  --archive DIR the archive of pruned segments, to verify together with the log
-  --chain       check only the hash chain: fast, but does not tie the records to a signature
-  --strict      also exit with 4 if the result is `exceptions` (valid, with warnings)
-  --json        print one JSON object instead of text
-  --jobs N      number of threads; default: one per core
-  --from INDEX  start at the segment that contains this record
-  --to INDEX    stop after the segment with the first trusted checkpoint that covers this record
-  --seen LOG:INDEX:FRAME
-                a record position from a response to a client; the log must have the record there
-  -h, --help    print this help
-  -V, --version print the version
-
-calls: list the calls that match all filters.
-access: show who could call which server and tools at one time.
-recheck: check that every allowed call complied with its policy, or with your own.
-reconcile: compare the calls with a file from the system of record.
-These four list their options with --help, as in `tollbook-verify calls --help`.
-
-report: print the results of the verification and the recheck, and who did what. To verify a
-directory named `report`, write `./report`.
-export: create the directory OUT with the log, the report and instructions to verify them. With
---grant or --user, OUT has only those grants' records in the period, and a proof for them.
-Otherwise it has the whole log, and the period applies to the report.
-  --grant G     only this grant, by name or ID
-  --user U      only the grants of this user, by ID or by a present or former name
-  --since T     start of the period: a duration such as 30d, a date, or 2026-04-01T12:00:00+02:00
-  --until T     end of the period, in the same forms; a date includes the whole day
-  --execution E in a report, list only these calls: ran, did_not_run or may_have_run
-  --format F    text, csv, json or html; default: text
-  --identity FILE
-                the age key that decrypts an export's payloads, for the report's recheck
-  --no-recheck  leave the recheck out of the report, and out of its exit code
-
-prove: print an inclusion proof for one record: the intent of a call, or the record at an index.
-consistency: print a proof that the log extends CHECKPOINT; without one, the first request for a
-new witness.
-check-proof: verify either kind of proof without the log, and print the record. With --known,
-verify that the log extends that checkpoint. `--proof FILE` does the same.
-check-disclosure: verify that a call had this value, using the output of `tollbook audit disclose`.
-
-witness: cosign the checkpoint in REQUEST (from `consistency`) if it extends the one in the --kept
-file, save the new checkpoint there, and print it with your signature.
-  --new NAME    create your key in a new file, and print its line for trust files
-attach: add a witness's signature to the log's checkpoint.
-
-Example:
-  tollbook-verify evidence --trust my-trust.policy --known my-earlier-checkpoint
-
-Exit codes: 0 valid or exceptions, 2 usage, 3 tampered, diverged, damaged or violated,
-4 incomplete or unreadable.
-";
+use self::arguments::{EXECUTABLE, ProofCommand, VerifierCommand, VerifierCommandLine};
 
 fn main() -> ExitCode {
-    let asked = parse(Parser::from_env());
-    let ran = match asked {
-        _ if is_shared_command(asked.as_ref().ok()) => commands::run().map(ExitCode::from),
-        Ok(asked) => answer(asked),
-        Err(fault) => {
-            let text = format!("{fault}; see `tollbook-verify --help`\n");
-            Ok(finish(&mut io::stderr(), &text, USAGE))
+    let VerifierCommandLine { command, dir, proof, verification, output } =
+        VerifierCommandLine::parse();
+    let ran = match (command, proof.zip(verification.trust.trust.clone())) {
+        (Some(command), _) => run(command, output),
+        (None, Some((proof, trust))) => {
+            run_proof(ProofCommand::CheckProof { proof, trust, known: verification.known })
+        }
+        // clap requires a directory unless there is a command or a proof.
+        (None, None) => {
+            verification::run(&dir.unwrap_or_default(), &verification, output).map(ExitCode::from)
         }
     };
     ran.unwrap_or_else(|failure| report_failure(&failure))
-}
-
-/// Whether the first argument names one of [`commands::NAMES`]. Those commands need a directory
-/// after their name, so a line without one verifies a folder of that name, if it exists.
-fn is_shared_command(asked: Option<&Task>) -> bool {
-    let first = std::env::args_os().nth(1).unwrap_or_default();
-    let is_folder = matches!(asked, Some(Task::Verify { .. })) && Path::new(&first).exists();
-    !is_folder && commands::NAMES.iter().any(|name| first == *name)
 }
 
 /// Prints an error with its causes. This program has only the exit codes 0, 2, 3 and 4.
@@ -158,69 +73,98 @@ fn export(
     Ok((staged.finish()?, verdict))
 }
 
-fn answer(asked: Task) -> Result<ExitCode, CommandFailure> {
-    Ok(match asked {
-        Task::Export { dir, out, wanted, options } => {
-            match export(dir.open()?.path(), &out, &wanted, &options) {
+fn run(command: VerifierCommand, output: Output) -> Result<ExitCode, CommandFailure> {
+    let exit = match command {
+        VerifierCommand::Access { of, time, format } => {
+            let at = time.read()?;
+            let folder = of.open()?;
+            let history = history_of(&folder)?;
+            folder.note_unverified(EXECUTABLE);
+            let format = format.unwrap_or_else(|| output.into());
+            access::print(&history, at.unwrap_or_else(|| history.end()), format)
+        }
+        VerifierCommand::Calls { of, list } => {
+            let (query, format) = list.read(output)?;
+            query.check().map_err(search_failure)?;
+            let mut files = CallFiles::open(of.open()?)?;
+            files.folder().note_unverified(EXECUTABLE);
+            calls::list(&query, format, |row| files.search(&query, None, row))
+        }
+        VerifierCommand::Recheck(args) => recheck::run(&args, &mut args.open()?, output),
+        VerifierCommand::Reconcile(args) => reconcile::run(&args, &mut args.open()?, output),
+
+        VerifierCommand::Report(args) => report::run(&args),
+        VerifierCommand::Export { dir, out, of } => {
+            let (wanted, options) = of.read()?;
+            match export(of.log.open(&dir)?.path(), &out, &wanted, &options) {
                 Ok((evidence, verdict)) => {
                     evidence.note().inspect(|note| out::note(&format!("note: {note}")));
-                    out::verdict(&verdict, report::print_export(&evidence, &verdict))?.into()
+                    out::verdict(&verdict, report::print_export(&evidence, &verdict))
                 }
                 Err(ref error @ ExportError::NotVerified(ref report)) => {
-                    failed(error, report.exit_code(Strictness::Lenient))
+                    return Ok(failed(error, report.exit_code(Strictness::Lenient)));
                 }
-                Err(error) => failed(&error, 4),
+                Err(error) => return Ok(failed(&error, 4)),
             }
         }
-        Task::Help => print(HELP, 0),
-        Task::Proof(asked) => answer_proof(asked)?,
-        Task::Report { dir, choices } => report::run(&dir.open()?, &choices)?.into(),
-        Task::Verify { dir, options, strictness, json } => {
-            let report = dir.log.verify(&dir.dir, &options)?;
-            let text = if json { report.to_json() + "\n" } else { report.to_string() };
-            out::verdict(&report.assess(strictness), out::text(&text))?.into()
-        }
-        Task::Version => print(concat!("tollbook-verify ", env!("CARGO_PKG_VERSION"), "\n"), 0),
-    })
+        VerifierCommand::Proof(command) => return run_proof(command),
+    };
+    exit.map(ExitCode::from)
 }
 
-fn answer_proof(asked: ProofTask) -> Result<ExitCode, CommandFailure> {
-    Ok(match asked {
-        ProofTask::Attach { dir, note, trust } => {
-            let note = dir::read_cosigned(&note);
-            match note.and_then(|note| dir::attach(&dir, &note, &trust)) {
+fn run_proof(command: ProofCommand) -> Result<ExitCode, CommandFailure> {
+    Ok(match command {
+        ProofCommand::Attach { dir, note, trust } => {
+            let trust = trust.unwrap_or_else(|| dir::default_trust_path(&dir));
+            match dir::read_cosigned(&note).and_then(|note| dir::attach(&dir, &note, &trust)) {
                 Ok(size) => said(&format!(
                     "attached the witness's signature to the checkpoint of size {size}"
                 )),
                 Err(error) => failed(&error, 4),
             }
         }
-        ProofTask::Check { proof, trust, known } => {
+        ProofCommand::CheckProof { proof, trust, known } => {
             shown(dir::check_proof(&proof, &trust, known.as_deref()))
         }
-        ProofTask::Consistency { dir, known } => {
-            proved(dir::prove_consistency(dir.open()?.path(), known.as_deref()))
+        ProofCommand::Consistency { of, known } => {
+            proved(dir::prove_consistency(of.open()?.path(), known.as_deref()))
         }
-        ProofTask::Disclosure { file, trust, value } => {
-            let value = match value {
-                DisclosedValue::File(path) => fs::read(path),
-                DisclosedValue::Text(text) => Ok(text.into_bytes()),
+        ProofCommand::CheckDisclosure { file, trust, value, value_file } => {
+            let value = match value_file {
+                Some(path) => fs::read(path),
+                None => Ok(value.unwrap_or_default().into_bytes()),
             };
             match value {
                 Ok(value) => shown(dir::check_disclosure(&file, &trust, &value)),
                 Err(error) => failed(&error, 4),
             }
         }
-        ProofTask::NewWitness { name, key } => match dir::create_witness_key(&key, &name) {
-            Ok(verifier) => print(&format!("witness {name} {verifier}\n"), 0),
-            Err(error) => failed(&error, 4),
-        },
-        ProofTask::Prove { dir, wanted } => proved(dir::prove(dir.open()?.path(), &wanted)),
-        ProofTask::Witness { request, trust, kept, key } => {
+        ProofCommand::Prove { of, call, index } => {
+            let wanted = match call {
+                Some(call) => RecordToProve::Call(call),
+                None => RecordToProve::Index(index.unwrap_or_default()),
+            };
+            proved(dir::prove(of.open()?.path(), &wanted))
+        }
+        ProofCommand::Witness {
+            request: Some(request),
+            trust: Some(trust),
+            kept: Some(kept),
+            key,
+            ..
+        } => {
             let request = dir::read_request(&request);
             match request.and_then(|request| dir::cosign(&request, &trust, &kept, &key)) {
                 Ok(note) => print(&note, 0),
                 Err(error) => failed(&error, if error.is_decision() { 3 } else { 4 }),
+            }
+        }
+        // clap requires `--new` if one of the others is missing.
+        ProofCommand::Witness { new, key, .. } => {
+            let name = new.unwrap_or_default();
+            match dir::create_witness_key(&key, &name) {
+                Ok(verifier) => print(&format!("witness {name} {verifier}\n"), 0),
+                Err(error) => failed(&error, 4),
             }
         }
     })

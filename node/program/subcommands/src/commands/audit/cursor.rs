@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use tollbook_api::HealthReport;
+use tollbook_audit::text_files::without_mark;
 
 use crate::commands::{Failure, warn};
 
@@ -64,7 +65,7 @@ impl CursorFile {
 
 /// Parses the next record's index from a cursor file, and checks it against this log ID and size.
 fn position(text: &str, log: &str, size: u64) -> Result<Option<u64>, &'static str> {
-    let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
+    let mut words = without_mark(text).split_whitespace();
     let Some(index) = words.next() else {
         return Ok(None);
     };

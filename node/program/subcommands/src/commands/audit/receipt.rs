@@ -123,7 +123,7 @@ fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, ReceiptError> {
 
 fn read_receipt(path: &Path) -> Result<SelfSigned<ReceiptClaims>, ReceiptError> {
     let bytes = read(path, RECEIPT_FILE_BYTES_MAX)?;
-    let text = String::from_utf8_lossy(&text_files::plain(&bytes)).into_owned();
+    let text = text_files::decode_lossy(&bytes);
     let token = text.split(['\r', '\n']).find_map(|line| {
         let words: Vec<&str> =
             line.split([':', ' ', '\t', '<']).filter(|it| !it.is_empty()).take(3).collect();

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 use tollbook_verify::failure::CommandFailure;
 
 use crate::commands::Failure;
@@ -29,7 +29,9 @@ impl GivenArguments {
     pub(super) fn read(values: &[String], json: Option<&str>) -> Result<Self, Failure> {
         if let Some(json) = json {
             let bytes = if json == "-" { read_stdin()? } else { json.as_bytes().to_vec() };
-            let parsed = serde_json::from_slice::<Box<RawValue>>(&plain(&bytes));
+            let text = text_files::decode(&bytes)
+                .map_err(|why| invalid(&format!("`--arguments`: {why}")))?;
+            let parsed = serde_json::from_str::<Box<RawValue>>(&text);
             let parsed =
                 parsed.map_err(|why| invalid(&format!("`--arguments` is not JSON: {why}")));
             let object = Some(parsed?).filter(|json| json.get().starts_with('{'));

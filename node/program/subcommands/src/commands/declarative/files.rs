@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use tollbook_api::{CONFIGURATION_BYTES_MAX, Configuration, Finding, Severity};
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 
 use super::lint;
 use super::outline::YamlOutline;
@@ -185,9 +185,8 @@ impl ConfigFiles {
             ));
         }
         self.bytes += bytes.len();
-        let text = String::from_utf8(plain(&bytes).into_owned());
-        let text = text.map_err(|_| "the file is not UTF-8 or UTF-16; save it as UTF-8")?;
-        Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+        let text = text_files::decode(&bytes).map_err(|error| error.to_string())?;
+        Ok(text.replace("\r\n", "\n"))
     }
 
     /// Adds a file's documents to the whole, and the policy files that they name to `named`.

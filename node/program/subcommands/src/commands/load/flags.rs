@@ -11,9 +11,9 @@ use tollbook_control::dir::read_value;
 use tollbook_gate::token::{self, TokenClass};
 use tollbook_load::BearerHeader;
 use tollbook_mcp::Version;
-use tollbook_upstream::text_files::plain;
 
 use crate::commands::Failure;
+use crate::commands::text_file::decode_file;
 
 /// The largest value of `--size`.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
@@ -72,7 +72,7 @@ pub(super) fn read_arguments(text: &str) -> Result<Value, Failure> {
         Some(path) => {
             let bytes = std::fs::read(path)
                 .map_err(|source| Failure::File { path: path.into(), source })?;
-            plain(&bytes).into_owned()
+            decode_file(path.as_ref(), &bytes)?.into_bytes()
         }
     };
     let value: Option<Value> = serde_json::from_slice(&json).ok();

@@ -11,9 +11,9 @@ use serde_json::value::RawValue;
 
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
 use tollbook_policy::{Counters, Explanation, Pin, Policy, Schema, check};
-use tollbook_upstream::text_files::plain;
 
-use super::{FILE_BYTES_MAX, api_all, open};
+use super::{FILE_BYTES_MAX, api_all, open, read_limited};
+use crate::commands::text_file::decode_file;
 use crate::commands::{Failure, findings, note};
 
 pub(super) const ALLOW: &str = "allow";
@@ -213,40 +213,11 @@ fn tool(root: Value<'_>) -> Option<Cow<'_, str>> {
     (1..=TOOL_BYTES_MAX).contains(&name.len()).then_some(name)
 }
 
-/// Reads a file, up to [`FILE_BYTES_MAX`].
-fn whole(path: &Path) -> Result<Vec<u8>, Failure> {
-    let failed = |source| Failure::File { path: path.to_owned(), source };
-    let mut bytes = Vec::new();
-    open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
-    Ok(bytes)
-}
-
-/// Reads a file with a single call, and converts it to UTF-8 without a byte order mark.
-pub(super) fn one_call(path: &Path) -> Result<Vec<u8>, Failure> {
-    Ok(plain(&whole(path)?).into_owned())
-}
-
 /// Reads a file as text. An oversized file is truncated, but stays long enough for the parser to
 /// reject its size.
 pub(in crate::commands) fn text_of(path: &Path) -> Result<String, Failure> {
-    let bytes = whole(path)?;
-    let is_cut = u64::try_from(bytes.len()) == Ok(FILE_BYTES_MAX);
-    let bytes = plain(&bytes).into_owned();
-    String::from_utf8(bytes).or_else(|error| {
-        let what = error.utf8_error();
-        let good = what.valid_up_to();
-        if is_cut && what.error_len().is_none() {
-            // The only invalid part is the character that truncation split.
-            let mut bytes = error.into_bytes();
-            bytes.truncate(good);
-            return Ok(String::from_utf8(bytes).unwrap_or_default());
-        }
-        let what = format!("not UTF-8 at byte {good}");
-        Err(Failure::File {
-            path: path.to_owned(),
-            source: io::Error::new(io::ErrorKind::InvalidData, what),
-        })
-    })
+    let bytes = read_limited(open(path)?, FILE_BYTES_MAX);
+    decode_file(path, &bytes.map_err(|source| Failure::File { path: path.to_owned(), source })?)
 }
 
 /// Passes each call of a file to `show` with its line number, and returns whether there were any.
@@ -272,7 +243,7 @@ pub(super) fn each_call(
                 let why = "it is larger than 256 MiB; save it in UTF-8 with one call per line";
                 return Err(failed(io::Error::new(io::ErrorKind::InvalidData, why)));
             }
-            return each_of_document(&plain(&bytes), number, show);
+            return each_of_document(decode_file(path, &bytes)?.as_bytes(), number, show);
         }
         if !line.is_empty() {
             any = true;

@@ -14,6 +14,7 @@ use tollbook_authoring::fit;
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::text::plural;
 use tollbook_policy::{FitTolerance, check_among, codes, load};
+use tollbook_upstream::text_files::{self, NotText};
 
 use super::generated::read_tools;
 use super::{api_all, read_bytes};
@@ -51,7 +52,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
         asked.files.iter().map(|path| read_bytes(path)).collect::<Result<_, _>>()?;
     // With a single file, the labels that other policies assign are unknown, so accept all.
     let labels = LazyCell::new(|| labels(&files));
-    let check = |text| check_among(text, &|label| files.len() == 1 || labels.contains(label));
+    let check = |text: &str| check_among(text, &|label| files.len() == 1 || labels.contains(label));
     let lists: Vec<_> = asked.tools.iter().map(|it| read_tools(it)).collect::<Result<_, _>>()?;
     let texts =
         Vec::from_iter(lists.iter().map(|all| Vec::from_iter(all.iter().map(DescribedTool::text))));
@@ -62,8 +63,8 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
     for (path, bytes) in asked.files.iter().zip(&files) {
         let file = path.display().to_string();
         // Invalid UTF-8 is shown as replacement characters.
-        let text = String::from_utf8_lossy(bytes);
-        let (digest, findings) = match str::from_utf8(bytes).map(check) {
+        let text = text_files::decode_lossy(bytes);
+        let (digest, findings) = match text_files::decode(bytes).map(|text| check(&text)) {
             Ok(Ok(policy)) => {
                 let mut found = fit::compare(&text, &servers, tolerance);
                 // An error replaces the general warnings about the same name.
@@ -76,7 +77,7 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
                 (refused.is_empty().then(|| hex(&policy.digest())), api_all(&found))
             }
             Ok(Err(found)) => (None, api_all(&found)),
-            Err(error) => (None, vec![no_utf8(bytes, error.valid_up_to())]),
+            Err(error) => (None, vec![no_utf8(&text, error)]),
         };
         for finding in &findings {
             shown = shown + &findings::render(&file, &text, finding) + "\n";
@@ -113,14 +114,11 @@ pub(super) fn run(asked: &PolicyCheckArgs, form: OutputForm) -> Result<Exit, Fai
 }
 
 /// The finding for a file that is not valid UTF-8.
-fn no_utf8(bytes: &[u8], at: usize) -> Finding {
-    let before = String::from_utf8_lossy(bytes.get(..at).unwrap_or_default());
-    let (line, column) = tollbook_policy::json::line_and_column(&before, before.len());
-    let utf16 = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
-    let help = match utf16 {
-        true => "the file looks like UTF-16; save it as UTF-8",
-        false => "save the file as UTF-8",
-    };
+fn no_utf8(text: &str, error: NotText) -> Finding {
+    let characters = text.lines().nth(error.line - 1).unwrap_or_default().chars();
+    let valid = characters.take_while(|c| !matches!(*c, '\0' | char::REPLACEMENT_CHARACTER));
+    let line = u32::try_from(error.line).unwrap_or(u32::MAX);
+    let column = u32::try_from(valid.count() + 1).unwrap_or(u32::MAX - 1);
     Finding {
         code: "TB-POL-001".to_owned(),
         severity: Severity::Error,
@@ -130,14 +128,14 @@ fn no_utf8(bytes: &[u8], at: usize) -> Finding {
         end_column: column + 1,
         pointer: String::new(),
         message: "invalid UTF-8".to_owned(),
-        help: Some(help.to_owned()),
+        help: Some("save the file as UTF-8".to_owned()),
     }
 }
 
 /// The labels that these policies assign to results.
 fn labels(files: &[Vec<u8>]) -> BTreeSet<String> {
     let mut labels = BTreeSet::new();
-    for policy in files.iter().filter_map(|bytes| load(str::from_utf8(bytes).ok()?).ok()) {
+    for policy in files.iter().filter_map(|bytes| load(&text_files::decode(bytes).ok()?).ok()) {
         labels.extend(policy.labels().map(str::to_owned));
     }
     labels

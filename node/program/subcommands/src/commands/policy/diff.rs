@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use tollbook_api as api;
 use tollbook_audit::hex;
+use tollbook_audit::text_files::without_mark;
 use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::plural;
 use tollbook_control::config::is_name;
@@ -130,7 +131,7 @@ fn current(old: &Path, node: NodeArgs) -> Result<Option<OfflineEvaluator>, Failu
     };
     let policy: api::Policy = client.get(&["policies", name])?;
     let text = policy.text.unwrap_or_default();
-    Ok(OfflineEvaluator::of_text(old, text.trim_start_matches('\u{feff}').to_owned()))
+    Ok(OfflineEvaluator::of_text(old, without_mark(&text).to_owned()))
 }
 
 fn side(path: &Path, trial: &OfflineEvaluator) -> DiffSide {

@@ -9,7 +9,7 @@ use tempfile::Builder;
 
 use tollbook_audit::verdict::Verdict;
 use tollbook_policy::{check, layout};
-use tollbook_upstream::text_files::plain;
+use tollbook_upstream::text_files;
 
 use super::api_all;
 use super::call::text_of;
@@ -100,7 +100,7 @@ fn replace(path: &Path, old: &str, new: &str) -> io::Result<()> {
     file.write_all(new.as_bytes())?;
     file.as_file().set_permissions(permissions)?;
     file.as_file().sync_all()?;
-    if *plain(&fs::read(&path)?) != *old.as_bytes() {
+    if text_files::decode(&fs::read(&path)?).as_deref() != Ok(old) {
         return Err(io::Error::other("it has changed since it was read"));
     }
     // A crash up to here leaves the old file, and perhaps a temporary one beside it.

@@ -7,6 +7,7 @@ use clap::Args;
 use http::StatusCode;
 
 use tollbook_api::ServerTools;
+use tollbook_audit::text_files::without_mark;
 use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, ObservedCall};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_base::text::{plural, shown, spelled_out};
@@ -224,7 +225,7 @@ fn of_log(asked: LearnArgs, learner: &mut Learner) -> Result<LogGaps, Failure> {
     if let (Some(name), CallSource::Node(client)) = (&asked.keep, &source) {
         let active: tollbook_api::Policy = client.get(&["policies", name])?;
         let text = active.text.unwrap_or_default();
-        let document = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+        let document = serde_json::from_str(without_mark(&text));
         learner.keep_rules_of(document.map_err(|error| unusable(Path::new(name), &error))?);
     }
     let tools = server_tools(&definitions, Some(&source))?;

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use tollbook_api::{Policy, PolicyApplied, Shadow, ShadowReport};
 use tollbook_audit::Micros;
+use tollbook_audit::text_files::without_mark;
 use tollbook_audit::verdict::Verdict;
 use tollbook_base::text::{plural, spelled_out};
 use tollbook_base::times::time;
@@ -110,7 +111,7 @@ pub(super) fn run(asked: ShadowArgs, output: Output) -> Result<Exit, Failure> {
     }
     match output {
         Output::Table => {
-            out::text(&format!("{}\n", shadow.text.trim_start_matches('\u{feff}').trim_end()))?;
+            out::text(&format!("{}\n", without_mark(&shadow.text).trim_end()))?;
         }
         Output::Json | Output::Jsonl => out::json(&shadow)?,
     }

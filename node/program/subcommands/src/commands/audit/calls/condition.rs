@@ -3,6 +3,7 @@
 use tollbook_audit::Micros;
 use tollbook_audit::namespaces::guardrail_in;
 use tollbook_audit::read::RecordKind;
+use tollbook_audit::text_files::without_mark;
 use tollbook_base::text::shown;
 use tollbook_evidence::calls::CallRow;
 use tollbook_evidence::history::History;
@@ -32,7 +33,7 @@ pub(super) fn deciding(source: &CallSource, row: &CallRow) -> Option<String> {
     let Ok((_, text)) = texts.text(digest) else {
         return Some("(not shown: these records lack the policy's text)".to_owned());
     };
-    let text = text.trim_start_matches('\u{feff}').to_owned();
+    let text = without_mark(&text).to_owned();
     let policy = json::parse(text, &ProfileLimits::CALL).ok()?;
     let (verb, part) = if pointer.contains("/require/") {
         ("required: ", pointer)

@@ -25,6 +25,7 @@ use tollbook_report::{EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_verify::calls::search_failure;
 use tollbook_verify::failure::CommandFailure;
 use tollbook_verify::folder::OpenedLog;
+use tollbook_verify::report::EvidenceFilterArgs;
 use tollbook_verify::{progress, report};
 
 use super::EvidenceFilterArgs;
