@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tollbook_authoring::learn::{KnownArguments, Learner, ObservedCall};
 use tollbook_bench::measure::wall_ns;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, Pin, Policy, check};
+use tollbook_policy::{CallInputs, Pin, Policy, check};
 
 const CALLS: u64 = 1_000_000;
 const CHANGED: u64 = 10_000;
@@ -65,7 +65,9 @@ fn allowed(
     let mut count = 0;
     for (tool, arguments) in calls {
         let json = parse(arguments.to_string(), &ProfileLimits::CALL)?;
-        let decided = Counters::new().admit(policy, &tool, Some(json.root()), Pin::Free(None));
+        let decided = policy
+            .denial(&tool, Some(json.root()), Pin::Free(None), &CallInputs::default())
+            .map_or(Ok(()), Err);
         count += u64::from(decided.is_ok());
     }
     Ok(count)

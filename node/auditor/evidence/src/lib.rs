@@ -10,6 +10,7 @@ pub mod fields;
 pub mod history;
 pub mod missing;
 pub mod package;
+pub mod quota_counters;
 pub mod recheck;
 pub mod reconcile;
 pub mod review_sheet;

@@ -3,13 +3,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use tempfile::TempDir;
 
+use tollbook::scenario::{ScenarioCallResult, SingleGrantGateway};
 use tollbook_audit::actions::AdminAction;
 use tollbook_kit::manual::{NEEDS_NPM, run_page};
+use tollbook_policy::check;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, Pin, Policy, check};
 
 mod reference;
 
@@ -85,18 +87,18 @@ fn a_wrong_example_fails_at_its_line() {
 
 #[test]
 fn the_policy_references_examples_load_and_evaluate_as_documented() {
-    let mut policy: Option<(Policy, Counters)> = None;
+    let mut gateway = None;
     let mut evaluated = 0;
     for (tag, body) in blocks(&page("docs/reference/policy.md")) {
         match tag.as_str() {
             "json policy" => {
                 let checked = check(&body).unwrap_or_else(|found| panic!("{body}\n{found:?}"));
-                policy = Some((checked, Counters::new()));
+                gateway = Some(SingleGrantGateway::new(Arc::new(checked), &[]));
             }
             "text eval" => {
-                let (policy, counters) = policy.as_mut().expect("a policy stands before its calls");
+                let gateway = gateway.as_mut().expect("a policy stands before its calls");
                 for line in body.lines() {
-                    evaluate(policy, counters, line);
+                    evaluate(gateway, line);
                     evaluated += 1;
                 }
             }
@@ -107,12 +109,16 @@ fn the_policy_references_examples_load_and_evaluate_as_documented() {
 }
 
 /// Checks one example line: decision, rule or `-`, tool and arguments.
-fn evaluate(policy: &Policy, counters: &mut Counters, line: &str) {
+fn evaluate(gateway: &mut SingleGrantGateway, line: &str) {
     let (verdict, rest) = line.split_once(' ').expect("a verdict");
     let (rule, rest) = rest.trim_start().split_once(' ').expect("a rule or `-`");
     let (tool, arguments) = rest.trim_start().split_once(' ').expect("a tool and its arguments");
     let json = parse(arguments.trim().to_owned(), &ProfileLimits::CALL).expect("arguments");
-    let denied = counters.admit(policy, tool, Some(json.root()), Pin::Free(None)).err();
-    let found = denied.map_or_else(|| ("allow", "-".to_owned()), |denied| ("deny", denied.rule));
+    let found = match gateway.call(tool, Some(json.root()), None).expect("it is within the limits")
+    {
+        ScenarioCallResult::Allowed(_) => ("allow", "-".to_owned()),
+        ScenarioCallResult::Denied(denial) => ("deny", denial.rule),
+        ScenarioCallResult::Unauthorised => ("unauthorised", "-".to_owned()),
+    };
     assert_eq!(found, (verdict, rule.to_owned()), "{line}");
 }

@@ -87,8 +87,6 @@ const HOP: [HeaderName; 4] = [CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODIN
 /// The other node that may have to handle a request.
 #[derive(Debug)]
 enum RoutingTarget {
-    /// The node that owns the session.
-    Owner(u32),
     /// Whichever node holds the session that began on this node.
     Holder(u32, RequestKey),
     /// The node that handled the call whose stream had this event, and which its client now
@@ -172,7 +170,6 @@ fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<Routing
 /// Resolves `sought` to a node, if there is one.
 async fn find(gateway: &Gateway, sought: RoutingTarget) -> Option<u32> {
     match sought {
-        RoutingTarget::Owner(owner) => Some(owner),
         RoutingTarget::Holder(first, session) => Box::pin(holder(gateway, first, &session)).await,
         RoutingTarget::Follower(last) => {
             let known = who_knows(gateway, OwnerQuestion::Owed, &last).await;

@@ -18,11 +18,12 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::replay::evaluate::{RecordedCall, Replayer};
+use crate::replay::evaluate::Replayer;
 use tollbook_api::ReplayReport;
 use tollbook_audit::commitment::{ARGUMENTS, Openings, commit};
 use tollbook_audit::dir::Records;
-use tollbook_audit::payload::{PayloadFiles, reference_in};
+use tollbook_audit::payload::PayloadFiles;
+use tollbook_audit::read::IntentView;
 use tollbook_audit::record::PayloadRef;
 use tollbook_audit::{Head, Micros, hex, unhex};
 use tollbook_gate::commitments::day_of;
@@ -84,35 +85,41 @@ impl ReplayJob {
             if self.abandoned.is_cancelled() || end <= identity.clock.moment() {
                 return Ok(report);
             }
-            let mut turn: Vec<(u64, RecordedCall, Option<PayloadRef>)> = Vec::new();
+            let mut turn = Vec::new();
             for record in records.by_ref().take(TURN_RECORDS) {
                 let (index, bytes) = record.map_err(io::Error::other)?;
                 background::give_way(index);
                 if is_of_call(&bytes) {
-                    turn.push((index, serde_json::from_slice(&bytes)?, reference_in(&bytes)));
+                    turn.push((index, bytes));
                 }
             }
-            let uncaptured = turn.iter().filter(|(_, call, payload)| {
-                payload.is_none() && call.is_under(subject) && !call.commitments.is_empty()
+            let calls = Vec::from_iter(turn.iter().map(|(index, bytes)| {
+                let call =
+                    IntentView::parse(bytes).ok().filter(|call| subject.evaluated_tool(call));
+                (*index, bytes, call)
+            }));
+            let uncaptured = calls.iter().filter_map(|(index, _, call)| {
+                let call = call.as_ref()?;
+                let is_uncaptured = call.payload.stored.is_none() && !call.commitments.is_empty();
+                is_uncaptured.then_some((*index, call.node))
             });
-            let uncaptured = uncaptured.map(|(index, call, _)| (*index, call.node));
             let sealed = self.collect(uncaptured, &mut report.silent_nodes);
-            for (index, call, payload) in turn {
+            for (index, bytes, call) in calls {
                 background::give_way(index);
-                if !call.is_under(subject) {
-                    replayer.observe(&call);
+                let Some(call) = call else {
+                    replayer.observe(bytes).map_err(io::Error::other)?;
                     continue;
-                }
+                };
                 if report.calls() == CALLS_MAX {
                     return Ok(report);
                 }
-                let arguments = match payload {
+                let arguments = match call.payload.stored {
                     Some(payload) => self.captured(&mut files, index, &call, payload),
                     None => sealed.get(&index).and_then(|it| self.open(&call, it)),
                 };
                 let verdict = replayer.evaluate(&call, arguments);
                 if call.t >= since.0 {
-                    report::add(&mut report, index, call, verdict);
+                    report::add(&mut report, index, &call, verdict);
                 }
             }
         }
@@ -130,7 +137,7 @@ impl ReplayJob {
         &self,
         files: &mut PayloadFiles,
         index: u64,
-        call: &RecordedCall,
+        call: &IntentView<'_>,
         payload: PayloadRef,
     ) -> Option<String> {
         let read = files.read(index, &payload).inspect_err(|fault| {
@@ -138,12 +145,12 @@ impl ReplayJob {
                 self.audit_log.cluster.payloads().recheck(index);
             }
         });
-        let (path, commitment) = call.commitments.iter().find(|(it, _)| it == ARGUMENTS)?;
+
         let of = PayloadOf {
             grant: &call.grant,
             call: &call.call,
-            path,
-            commitment: unhex(commitment)?,
+            path: ARGUMENTS,
+            commitment: unhex(&call.commitment_to(ARGUMENTS)?)?,
         };
         let plaintext = self.decryptor.decrypt(&of, read.ok()?.to_vec()).ok()?;
         String::from_utf8(plaintext.value).ok()
@@ -187,16 +194,13 @@ impl ReplayJob {
     }
 
     /// Decrypts stored arguments. They are used only if they match the commitment in the audit log.
-    fn open(&self, call: &RecordedCall, sealed: &[u8]) -> Option<String> {
+    fn open(&self, call: &IntentView<'_>, sealed: &[u8]) -> Option<String> {
         let grant = GrantId(call.grant.as_bytes().try_into().ok()?);
         let id = CallId(Uuid::try_parse(&call.call).ok()?.into_bytes());
         let key = self.decryptor.day_key(grant, day_of(&id)).ok()?;
         let arguments = arguments::unseal(&key, id, sealed)?;
         let commitment =
             hex(&commit(&Openings::new(&key.0, &call.call).of(ARGUMENTS), arguments.as_bytes()));
-        call.commitments
-            .iter()
-            .any(|(path, said)| path == ARGUMENTS && *said == commitment)
-            .then_some(arguments)
+        (*call.commitment_to(ARGUMENTS)? == *commitment).then_some(arguments)
     }
 }

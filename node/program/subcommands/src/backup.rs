@@ -29,7 +29,6 @@ use tollbook_control::dir::{DirError, write_atomically};
 use tollbook_daemon::offline::backup::{
     Backup, BackupError, STATE, StateFile, check, io_error, open_backup, segment_path,
 };
-use tollbook_state::State;
 
 use crate::client::{AdminClient, ClientError};
 

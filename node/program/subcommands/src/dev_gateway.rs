@@ -16,10 +16,10 @@ use tollbook_control::dir::{Dir, DirError};
 use tollbook_daemon::node::{NodeError, ServingNode, StartOptions};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_load::sample::Sample;
+use tollbook_state::CommandResult;
 use tollbook_state::command::{
     Command, GrantId, GrantPut, Micros, ServerId, ServerPut, TwoPersonMode, Upstream,
 };
-use tollbook_state::{CommandResult, State};
 
 /// The actor that the audit log records for this module's changes.
 const ACTOR: &str = "trial";

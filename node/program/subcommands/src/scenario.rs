@@ -1,7 +1,8 @@
-//! An in-memory gateway without disk, network or clock, for the scenarios of
-//! `tollbook policy test`. It runs the same policy code and state machine as a node, so results
-//! match those of real calls.
+//! An in-memory gateway without disk, network or clock, for the calls of
+//! `tollbook policy test`, `eval` and `diff`. It runs the same policy code and state machine as a
+//! node, so results match those of real calls.
 
+mod single_grant;
 mod values;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use tollbook_state::command::{
     TokenHash, ToolCommand, Upstream,
 };
 use tollbook_state::{
-    ApprovalFailure, CommandResult, Denial, ElementResult, EntryMeta, Member, MemberRole,
+    ApprovalFailure, CommandResult, Denial, ElementResult, EntryMeta, Grant, Member, MemberRole,
     Membership, Payload, State, codec,
 };
 
@@ -35,6 +36,8 @@ use tollbook_policy::{Guardrail, PolicyStack};
 use tollbook_state::command::{
     AppliedStack, CheckAnswer, CheckDecision, GuardrailScope, PolicyDigest, SetHolder, TeamCommand,
 };
+
+pub use self::single_grant::SingleGrantGateway;
 
 /// 2026-01-01, 00:00 UTC.
 const START: Micros = Micros(1_767_225_600_000_000);
@@ -309,19 +312,33 @@ impl ScenarioGateway {
         result: &str,
     ) -> Option<ScenarioCallResult> {
         let grant = self.state.grants.get(&GrantId(id_of(grant)))?.clone();
-        let name = grant.policy.as_ref()?;
-        let policy = self.stack(grant.server, name)?;
+        let policy = self.stack(grant.server, grant.policy.as_ref()?)?;
+        let given = given.map(|given| policy.own().given_inputs(given));
+        let mut inputs = given.transpose().ok()?.unwrap_or_default();
+        inputs.name = inputs.name.or_else(|| grant.owner.clone());
+        inputs.time = inputs.time.or_else(|| policy.local_time(self.now.0));
         let (state, accepted) = self.state.pin(grant.server, tool);
         let pinned = PinnedTool {
             state,
             hash: accepted.map(|one| one.hash),
             compiled: accepted.and_then(|one| Some(Arc::new(CompiledTool::new(one.text.clone()?)))),
         };
-        let given = given.map(|given| policy.own().given_inputs(given));
-        let mut inputs = given.transpose().ok()?.unwrap_or_default();
-        inputs.name = inputs.name.or_else(|| grant.owner.clone());
-        inputs.time = inputs.time.or_else(|| policy.local_time(self.now.0));
-        let mut ruled = CallDecision::of_tool(&policy, tool, arguments, &pinned, &inputs);
+        self.admit(&grant, tool, arguments, &pinned, &inputs, result)
+    }
+
+    /// Decides a call and commits its intent. If it is allowed, the server responds with `result`.
+    fn admit(
+        &mut self,
+        grant: &Grant,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        pinned: &PinnedTool,
+        inputs: &CallInputs,
+        result: &str,
+    ) -> Option<ScenarioCallResult> {
+        let name = grant.policy.as_ref()?;
+        let policy = self.stack(grant.server, name)?;
+        let mut ruled = CallDecision::of_tool(&policy, tool, arguments, pinned, inputs);
         // A scenario stores no records, so use the message that the agent is told.
         if let Some((_, message)) = ruled.unrecorded.take().and_then(|it| it.message) {
             ruled.controls().message = Some(message);
@@ -329,7 +346,7 @@ impl ScenarioGateway {
         ruled.hash_marks(&self.key(SetHolder::Marks));
         let call = CallId(u128::from(self.entries).to_be_bytes());
         let fields =
-            self.intent_fields(grant.id, call, &policy, tool, arguments, &inputs, &mut ruled)?;
+            self.intent_fields(grant.id, call, &policy, tool, arguments, inputs, &mut ruled)?;
         let element = Element {
             call,
             method: "tools/call".into(),
@@ -355,7 +372,7 @@ impl ScenarioGateway {
         match self.commit(Command::IntentWith(intent.into(), fields)) {
             Some(CommandResult::Admitted(_)) => {
                 let response = format!(r#"{{"result":{result}}}"#);
-                let delivery = self.answer(call, policy.inspection(Some(tool)), &response, &inputs);
+                let delivery = self.answer(call, policy.inspection(Some(tool)), &response, inputs);
                 self.learn(grant.id, call, &policy, tool, response, &delivery);
                 Some(ScenarioCallResult::Allowed(delivery))
             }

@@ -15,7 +15,6 @@ mod code;
 mod compile;
 mod constant;
 mod cost;
-mod counters;
 mod coverage;
 mod decide;
 mod definition;
@@ -56,6 +55,7 @@ mod stack;
 mod subschemas;
 mod trace;
 mod trusted_fields;
+mod usage;
 mod verdict;
 
 pub use tollbook_shell::{from_windows_path, is_windows_path};
@@ -67,7 +67,6 @@ pub use self::auto_lock::{AutoLock, DenialWindows, LockTrigger};
 pub use self::check::{check, check_among, is_label, load};
 pub use self::compile::{LimitRow, Policy, RuleRow};
 pub use self::cost::CallEstimate;
-pub use self::counters::Counters;
 pub use self::coverage::{EntryCoverage, ReadPath};
 pub use self::decide::Truth;
 pub use self::definition::ToolDefinition;
@@ -107,4 +106,5 @@ pub use self::trace::{
     TracedRule, TracedStep, TracedValue,
 };
 pub use self::trusted_fields::with_result_data;
+pub use self::usage::Usage;
 pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

@@ -9,7 +9,6 @@ use core::fmt::Write as _;
 use core::ops::ControlFlow;
 
 use crate::compile::{LimitRow, Plan, Policy, RulePlan, RuleRow};
-use crate::counters::Counters;
 use crate::decide::left_open;
 use crate::decide::{
     Truth, charge, deferred, evaluate, is_oversized, matching_elements, permits, restricts,
@@ -22,6 +21,7 @@ use crate::model::{Condition, DefaultAction, Predicate};
 use crate::path::{self, Found, read, read_step, root};
 use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
+use crate::usage::Usage;
 use crate::verdict::{Cause, Pin, Verdict};
 
 const RESPELLED: &str = "a server could take this spelling for a value that the rule lists";
@@ -243,15 +243,14 @@ impl Over {
 }
 
 impl Policy {
-    /// Evaluates one call as [`Policy::decide`] and [`Counters::charge`] do, without charging it,
-    /// and records each step.
+    /// Evaluates one call as [`Policy::denial`] does, and records each step.
     pub fn trace<'p, 'd>(
         &'p self,
         tool: &str,
         arguments: Option<Value<'d>>,
-        counters: &Counters,
+        usage: &dyn Usage,
     ) -> Trace<'p, 'd> {
-        self.trace_with_schema(tool, arguments, counters, None)
+        self.trace_with_schema(tool, arguments, usage, None)
     }
 
     /// Like [`Self::trace`], for a tool whose pinned schema is known.
@@ -259,21 +258,21 @@ impl Policy {
         &'p self,
         tool: &str,
         arguments: Option<Value<'d>>,
-        counters: &Counters,
+        usage: &dyn Usage,
         schema: Option<&Schema>,
     ) -> Trace<'p, 'd> {
         let pin = Pin::Free(schema);
-        let (cause, limit) = match self.decide_with(tool, arguments, pin, &counters.inputs) {
+        let (cause, limit) = match self.decide_with(tool, arguments, pin, usage.inputs()) {
             Verdict::Deny(cause) => (Some(cause), None),
-            Verdict::Allow(permit) => match counters.stopped_by(self, &permit) {
+            Verdict::Allow(permit) => match usage.stopped_by(self, &permit) {
                 Some(rule) if let Some(limit) = rule.limit => {
                     (None, Some((limit, LimitCause::Spent)))
                 }
                 Some(rule) => (Some(rule.cause()), None),
-                None => (None, counters.clone().charge(self, &permit).err()),
+                None => (None, usage.denying_limit(self, &permit)),
             },
         };
-        let denied = counters.clone().admit(self, tool, arguments, pin).err();
+        let denied = self.denial(tool, arguments, pin, usage);
         let row = match cause {
             Some(Cause::Rule { rule, .. } | Cause::Schema { rule, .. }) => Some(rule),
             Some(
@@ -304,9 +303,9 @@ impl Policy {
             )
         }));
         steps.extend([
-            self.rules_of(TraceStep::Require, plans, arguments, counters, row),
-            self.rules_of(TraceStep::DenyIf, plans, arguments, counters, row),
-            self.limits_of(&plans, arguments, counters, limit.map(|(row, _)| row), row),
+            self.rules_of(TraceStep::Require, plans, arguments, usage, row),
+            self.rules_of(TraceStep::DenyIf, plans, arguments, usage, row),
+            self.limits_of(&plans, arguments, usage, limit.map(|(row, _)| row), row),
         ]);
         Trace { denied, steps }
     }
@@ -336,7 +335,7 @@ impl Policy {
         step: TraceStep,
         plans: [Option<&'p Plan>; 2],
         arguments: Option<Value<'d>>,
-        counters: &Counters,
+        usage: &dyn Usage,
         decides: Option<u32>,
     ) -> TracedStep<'p, 'd> {
         let (over, of): (Over, fn(&Plan) -> &[RulePlan]) = if step == TraceStep::Require {
@@ -349,7 +348,7 @@ impl Policy {
             .flatten()
             .flat_map(of)
             .chain(deferred(plans).filter(|rule| step == TraceStep::DenyIf && rule.limit.is_none()))
-            .map(|rule| self.rule(rule, over, arguments, counters, decides))
+            .map(|rule| self.rule(rule, over, arguments, usage, decides))
             .collect();
         let denies = rules.iter().any(|rule| rule.denies);
         let decides = rules.iter().any(|rule| rule.decides);
@@ -361,10 +360,10 @@ impl Policy {
         rule: &'p RulePlan,
         over: Over,
         arguments: Option<Value<'d>>,
-        counters: &Counters,
+        usage: &dyn Usage,
         decides: Option<u32>,
     ) -> TracedRule<'p, 'd> {
-        let inputs = &counters.inputs;
+        let inputs = usage.inputs();
         let conditions: Vec<_> = (rule.row..)
             .zip(&rule.conditions)
             .map(|(number, condition)| {
@@ -372,7 +371,7 @@ impl Policy {
                 let mut traced =
                     look(row, condition, over, arguments, Some(number) == decides, inputs);
                 if let Some((label, least)) = condition.seen() {
-                    let sum = counters.seen(label);
+                    let sum = usage.seen(label);
                     (traced.seen, traced.truth) =
                         (TracedValue::Sum(sum), Truth::from(sum >= least));
                 }
@@ -380,7 +379,7 @@ impl Policy {
                     condition.sets().and_then(|_| value_test(rule, arguments, inputs))
                     && traced.truth == Truth::True
                 {
-                    traced.unknown = counters.first_unknown(&test).map(|value| value.sent.clone());
+                    traced.unknown = usage.first_unknown(&test).map(|value| value.sent.clone());
                     traced.truth = Truth::from(traced.unknown.is_some());
                     if let Some(elements) = &mut traced.elements {
                         elements.deciding = None;
@@ -395,7 +394,7 @@ impl Policy {
         let denies = match over {
             Over::Any if each.is_some() && matching == 0 => false,
             Over::Any if rule.subject.is_some() => {
-                left_open(rule, arguments, inputs).is_some_and(|open| counters.matches(&open, &[]))
+                left_open(rule, arguments, inputs).is_some_and(|open| usage.matches(&open, &[]))
             }
             Over::All => conditions.iter().any(|one| one.truth != Truth::True),
             Over::Any => conditions.iter().all(|one| one.truth != Truth::False),
@@ -417,7 +416,7 @@ impl Policy {
         &'p self,
         plans: &[Option<&'p Plan>],
         arguments: Option<Value<'d>>,
-        counters: &Counters,
+        usage: &dyn Usage,
         deciding_limit: Option<u32>,
         deciding_rule: Option<u32>,
     ) -> TracedStep<'p, 'd> {
@@ -426,11 +425,11 @@ impl Policy {
             .flat_map(|plan| &plan.limits)
             .filter_map(|limit| {
                 let row = self.limits().get(limit.row as usize).expect("each limit has a row");
-                let used = counters.used(row);
-                Some(match charge(limit, arguments, &counters.inputs) {
+                let used = usage.used(row);
+                Some(match charge(limit, arguments, usage.inputs()) {
                     Ok(charge) => {
                         let amount = charge?.amount;
-                        let denies = counters.with(row, amount).err();
+                        let denies = usage.denies(row, amount);
                         let decides = Some(limit.row) == deciding_limit;
                         TracedLimit { row, amount, used, denies, decides }
                     }

@@ -157,11 +157,11 @@ impl CaseGenerator {
     fn comparison(&mut self) -> String {
         let text = |dice: &mut Self| format!("{:?}", dice.pick(&STRINGS));
         let one = text(self);
-let set = self.several(1, 3, text).join(", ");
+        let set = self.several(1, 3, text).join(", ");
         let long = self.pick(&LONGS);
-let decimal = self.pick(&DECIMALS);
+        let decimal = self.pick(&DECIMALS);
         let sign = self.pick(&["<", "<=", ">", ">=", "==", "!="]);
-let within = self.pick(&["$", "$", "$.o"]);
+        let within = self.pick(&["$", "$", "$.o"]);
         let test = match self.below(19) {
             0..=2 => format!("{within}.n {sign} {long}"),
             3 => format!("{long} {sign} {within}[\"n\"]"),

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tollbook_authoring::cedar::{ExportOptions, ImportOptions, export, import};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, Pin, Policy};
+use tollbook_policy::{CallInputs, Pin, Policy};
 
 use self::generate::{CaseGenerator, TOOLS};
 
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
 
 fn tollbook_allows(policy: &Policy, tool: &str, arguments: &Value) -> Result<bool, Failure> {
     let json = parse(arguments.to_string(), &ProfileLimits::CALL).map_err(|it| it.to_string())?;
-    Ok(Counters::new().admit(policy, tool, Some(json.root()), Pin::Free(None)).is_ok())
+    Ok(policy.denial(tool, Some(json.root()), Pin::Free(None), &CallInputs::default()).is_none())
 }
 
 /// Arguments as AgentCore gives them to Cedar: a `number` is truncated to four decimals.
@@ -142,7 +142,7 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
     for _ in 0..CALLS_PER_POLICY {
         // Wrong types must be denied even without the schema. Unknown names need it.
         let tool = dice.pick(&TOOLS);
-let needs_schema = !has_types || dice.below(4) == 0;
+        let needs_schema = !has_types || dice.below(4) == 0;
         let call = dice.call(needs_schema);
         let is_copied = cedar_allows(&policies, needs_schema.then_some(&schema), tool, &call)?;
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policies);
@@ -159,7 +159,7 @@ fn imported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
     let policy = tollbook_policy::load(&copy.policy).map_err(|found| format!("{found:?}"))?;
     for _ in 0..CALLS_PER_POLICY {
         let tool = dice.pick(&TOOLS);
-let call = dice.call(true);
+        let call = dice.call(true);
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policy);
         let original = cedar_allows(&policies, None, tool, &call)?;
         counts.add(original, tollbook_allows(&policy, tool, &call)?, &case)?;

@@ -8,22 +8,14 @@ use tollbook_audit::commitment::{MARK, value_hash};
 use tollbook_policy::{CallEffects, CallMarks, LimitRow, MarkTest};
 
 use super::labels::LabelLedger;
-use super::quotas::window_start;
+use crate::quota_counters::{AmountRange, CounterOwner, QuotaCounters, window_start};
+
 use super::records::CheckedIntent;
 use super::sets::ShortHash;
 
-/// A counter in its newest window.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct WindowTotal {
-    pub(super) start: u64,
-    pub(super) total: u64,
-    /// A call with an unknown amount has counted too.
-    pub(super) is_lower_bound: bool,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct AuditorLedger {
-    counters: HashMap<String, WindowTotal>,
+    counters: QuotaCounters,
     /// The holders of each mark, with its expiry.
     marks: HashMap<ShortHash, Vec<(Rc<str>, u64)>>,
     /// How many marks the last cleanup left.
@@ -43,29 +35,26 @@ pub(super) fn lifetime_us(marks: &CallMarks) -> u64 {
 }
 
 impl AuditorLedger {
-    /// Adds a call's amount, and returns the counter.
+    /// Adds a call's amount, and returns the counter's total. An unknown amount leaves it open
+    /// upwards.
     pub(super) fn charge(
         &mut self,
         intent: &CheckedIntent<'_>,
         holder: &str,
         limit: &LimitRow,
         amount: Option<u64>,
-    ) -> WindowTotal {
+    ) -> AmountRange {
         let account = match limit.scope.name() {
             "owner" => holder,
             "grant" => &intent.grant,
             "server" => &intent.server,
             _ => "",
         };
-        let key = [limit.scope.name(), limit.window.name(), &limit.counter, account].join("\0");
-        let counter = self.counters.entry(key).or_default();
+        let owner = CounterOwner::Other(limit.scope.name(), account);
         let start = window_start(limit.window, intent.t);
-        if counter.start != start {
-            *counter = WindowTotal { start, ..WindowTotal::default() };
-        }
-        counter.total = counter.total.saturating_add(amount.unwrap_or(0));
-        counter.is_lower_bound |= amount.is_none();
-        *counter
+        let counter = self.counters.find(owner, &limit.counter, limit.window.name(), start);
+        let unknown = AmountRange { least: 0, most: u64::MAX };
+        self.counters.add(counter, amount.map_or(unknown, AmountRange::exactly))
     }
 
     pub(super) fn leave_marks(&mut self, effects: &CallEffects, holder: &str, t: u64) {

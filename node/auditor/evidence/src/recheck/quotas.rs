@@ -2,16 +2,16 @@
 
 use std::collections::HashMap;
 
-use jiff::tz::Offset;
-use jiff::{Timestamp, civil};
-
 use tollbook_audit::namespaces::{Namespace, guardrail_in};
-use tollbook_policy::{Charge, LimitRow, Window};
+use tollbook_audit::record::ParsedReservation;
+use tollbook_policy::{Charge, LimitRow};
 use tollbook_policy::{PolicyStack, StackLayer};
 
-use super::records::{CheckedIntent, CheckedOutcome, RecordedAmount};
+use super::records::{CheckedIntent, CheckedOutcome};
 use super::report::{CallFindings, UncheckedReason, ViolationKind};
-use crate::history::user_key;
+use crate::quota_counters::{
+    AmountRange, CounterOwner, CounterWindow, QuotaCounters, window_start,
+};
 
 /// The most calls with several input rounds that are tracked. Later ones are reported as unchecked.
 const RESUMED_MAX: usize = 1 << 20;
@@ -19,8 +19,7 @@ const RESUMED_MAX: usize = 1 << 20;
 /// The amount that one call holds on one counter.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuotaHold {
-    counter: usize,
-    window_start: u64,
+    counter: CounterWindow,
     amount: u64,
 }
 
@@ -69,16 +68,8 @@ impl<'a> CallCharges<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct QuotaLedger {
-    /// An index into `used` for each scope, account, window and counter name.
-    ids: HashMap<String, usize>,
-    /// For each user, the prefixes of their keys in `ids`.
-    of_user: HashMap<String, Vec<String>>,
-    /// Counters that a rename has merged into another counter. Holds may still refer to them.
-    merged: HashMap<usize, usize>,
-    /// The start of each counter's newest window, and the amount used in it.
-    used: Vec<(u64, u64)>,
+    counters: QuotaCounters,
     resumed: ResumedCalls,
-    key: String,
 }
 
 impl QuotaLedger {
@@ -101,7 +92,7 @@ impl QuotaLedger {
             found.cannot_check(UncheckedReason::EarlierCalls);
         }
         let mut earlier = earlier.flatten().unwrap_or_default();
-        let mut recorded: Vec<&RecordedAmount<'_>> = intent.reservations.iter().collect();
+        let mut recorded = Vec::from_iter(intent.reservations.iter());
         let mut holds = Vec::new();
         let mut exceeded = Vec::new();
         for charge in call.charges {
@@ -112,9 +103,9 @@ impl QuotaLedger {
             let namespace = call.namespace_of(charge.limit);
             let stored_name = namespace.counter(&limit.counter);
             let names = (limit.scope.name(), limit.window.name(), &*stored_name);
-            let counter = self.id(intent, names);
-            let is_it = |one: &&RecordedAmount<'_>| {
-                one.names() == names && one.window_start == window_start
+            let counter = self.find(intent, names, window_start);
+            let is_it = |one: &ParsedReservation<'_>| {
+                names_of(one) == names && one.window_start.0 == window_start
             };
             let at = recorded.iter().position(is_it);
             let reserved = at.and_then(|at| recorded.get(at)).map(|one| one.amount);
@@ -143,9 +134,8 @@ impl QuotaLedger {
             if let Some(at) = at {
                 recorded.remove(at);
             }
-            let hold = QuotaHold { counter, window_start, amount: due };
-            let total = self.add(hold);
-            holds.push(hold);
+            let total = self.counters.add(counter, AmountRange::exactly(due)).least;
+            holds.push(QuotaHold { counter, amount: due });
             let may_exceed = limit.asks && intent.request.is_some();
             exceeded.extend((may_exceed && total > limit.max).then_some(charge.limit));
             check(limit, namespace, may_exceed, due, reserved, total, found);
@@ -160,14 +150,10 @@ impl QuotaLedger {
     pub(super) fn charge_as_recorded(&mut self, intent: &CheckedIntent<'_>) -> Vec<QuotaHold> {
         let earlier = intent.resumes.as_deref().and_then(|call| self.take_round(call));
         let mut holds = earlier.unwrap_or_default();
-        for one in &intent.reservations {
-            let hold = QuotaHold {
-                counter: self.id(intent, one.names()),
-                window_start: one.window_start,
-                amount: one.amount,
-            };
-            self.add(hold);
-            holds.push(hold);
+        for one in intent.reservations.iter() {
+            let counter = self.find(intent, names_of(&one), one.window_start.0);
+            self.counters.add(counter, AmountRange::exactly(one.amount));
+            holds.push(QuotaHold { counter, amount: one.amount });
         }
         holds
     }
@@ -176,11 +162,7 @@ impl QuotaLedger {
     pub(super) fn settle(&mut self, outcome: &CheckedOutcome<'_>, mut holds: Vec<QuotaHold>) {
         if outcome.may_be_unsent() && !outcome.refunds.is_empty() {
             for hold in holds.drain(..) {
-                let place = self.place_of(hold);
-                let counter = self.used.get_mut(place);
-                if let Some((_, used)) = counter.filter(|(start, _)| *start == hold.window_start) {
-                    *used = used.saturating_sub(hold.amount);
-                }
+                self.counters.refund(hold.counter, AmountRange::exactly(hold.amount));
             }
         }
         if let Some(round) = self.resumed.0.get_mut(&*outcome.call) {
@@ -197,79 +179,38 @@ impl QuotaLedger {
     fn take_round(&mut self, call: &str) -> Option<Vec<QuotaHold>> {
         let mut holds = self.resumed.0.get_mut(call)?.as_mut().map(std::mem::take)?;
         for hold in &mut holds {
-            hold.counter = self.place_of(*hold);
+            hold.counter = self.counters.after_renames(hold.counter);
         }
         Some(holds)
     }
 
-    fn place_of(&self, hold: QuotaHold) -> usize {
-        let mut place = hold.counter;
-        while let Some(next) = self.merged.get(&place) {
-            place = *next;
-        }
-        place
-    }
-
     /// Adds a user's counters to those of their new name.
     pub(super) fn rename(&mut self, from: &str, to: &str) {
-        let from = user_key(from);
-        let to = user_key(to);
-        for prefix in self.of_user.remove(&from).unwrap_or_default() {
-            let Some(place) = self.ids.remove(&format!("{prefix}{from}")) else {
-                continue;
-            };
-            let Some(other) = self.ids.insert(format!("{prefix}{to}"), place) else {
-                self.of_user.entry(to.clone()).or_default().push(prefix);
-                continue;
-            };
-            self.merged.insert(other, place);
-            let (window_start, amount) = self.used.get(other).copied().unwrap_or_default();
-            if self.used.get(place).is_some_and(|(start, _)| *start <= window_start) {
-                self.add(QuotaHold { counter: place, window_start, amount });
-            }
-        }
+        self.counters.rename(from, to);
     }
 
-    fn id(&mut self, intent: &CheckedIntent<'_>, names: (&str, &str, &str)) -> usize {
-        let (scope, window, counter) = names;
-        let owner = if scope == "owner" { intent.owner.as_deref().map(user_key) } else { None };
-        let (tag, account) = match (scope, &owner, &intent.policy) {
-            ("owner", Some(owner), _) => ("user", owner.as_str()),
-            ("policy", _, Some(policy)) => (scope, guardrail_in(counter).unwrap_or(&policy.name)),
-            ("server", ..) => (scope, &*intent.server),
-            ("owner", ..) => (scope, intent.token_holder()),
-            _ => (scope, &*intent.grant),
-        };
-        self.key.clear();
-        self.key.extend([tag, "\0", window, "\0", counter, "\0", account]);
-        self.ids.get(&self.key).copied().unwrap_or_else(|| {
-            self.ids.insert(self.key.clone(), self.used.len());
-            self.used.push((0, 0));
-            if let Some(owner) = &owner {
-                let prefixes = self.of_user.entry(owner.clone()).or_default();
-                prefixes.extend(self.key.strip_suffix(account).map(String::from));
+    fn find(
+        &mut self,
+        intent: &CheckedIntent<'_>,
+        (scope, window, counter): (&str, &str, &str),
+        window_start: u64,
+    ) -> CounterWindow {
+        let owner = match (scope, &intent.owner, &intent.policy) {
+            ("owner", Some(owner), _) => CounterOwner::User(owner),
+            ("owner", None, _) => CounterOwner::Other(scope, intent.token_holder()),
+            ("policy", _, Some(policy)) => {
+                CounterOwner::Other(scope, guardrail_in(counter).unwrap_or(&policy.name))
             }
-            self.used.len() - 1
-        })
-    }
-
-    /// Returns the counter's new total. The log's time never goes back, so a window never returns.
-    fn add(&mut self, hold: QuotaHold) -> u64 {
-        let Some((start, used)) = self.used.get_mut(hold.counter) else {
-            return hold.amount;
+            ("server", ..) => CounterOwner::Other(scope, &intent.server),
+            _ => CounterOwner::Other(scope, &intent.grant),
         };
-        if *start != hold.window_start {
-            (*start, *used) = (hold.window_start, 0);
-        }
-        *used = used.saturating_add(hold.amount);
-        *used
+        self.counters.find(owner, counter, window, window_start)
     }
 }
 
-impl RecordedAmount<'_> {
-    fn names(&self) -> (&str, &str, &str) {
-        (&self.scope, &self.window, &self.counter)
-    }
+/// The scope, the window and the counter of a reservation.
+fn names_of<'r>(reservation: &'r ParsedReservation<'_>) -> (&'r str, &'r str, &'r str) {
+    (&reservation.scope, &reservation.window, &reservation.counter)
 }
 
 impl QuotaCoverage {
@@ -329,11 +270,11 @@ pub(super) fn excess(limit: &LimitRow, rule: &str, total: u64) -> String {
 /// to `amount` from the largest such hold on this counter to `holds`, and returns how much.
 fn take_held(
     earlier: &mut [QuotaHold],
-    counter: usize,
+    window: CounterWindow,
     amount: u64,
     holds: &mut Vec<QuotaHold>,
 ) -> u64 {
-    let same = earlier.iter_mut().filter(|hold| hold.counter == counter);
+    let same = earlier.iter_mut().filter(|hold| hold.counter.counter == window.counter);
     let Some(hold) = same.max_by_key(|hold| hold.amount) else {
         return 0;
     };
@@ -341,21 +282,4 @@ fn take_held(
     hold.amount -= amount;
     holds.push(QuotaHold { amount, ..*hold });
     amount
-}
-
-/// The first microsecond of the calendar window, in UTC, that holds this time.
-pub(super) fn window_start(window: Window, t: u64) -> u64 {
-    const MINUTE_US: u64 = 60_000_000;
-    const DAY_US: u64 = 24 * 60 * MINUTE_US;
-    match window {
-        Window::Minute => t - t % MINUTE_US,
-        Window::Hour => t - t % (60 * MINUTE_US),
-        Window::Day => t - t % DAY_US,
-        Window::Month => {
-            let time = i64::try_from(t).ok().and_then(|t| Timestamp::from_microsecond(t).ok());
-            let day =
-                time.map(|time| Offset::UTC.to_datetime(time)).map_or(1, civil::DateTime::day);
-            (t - t % DAY_US).saturating_sub(u64::from(day.unsigned_abs() - 1) * DAY_US)
-        }
-    }
 }

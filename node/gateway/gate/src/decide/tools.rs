@@ -55,6 +55,15 @@ impl PinnedTool {
 }
 
 impl CompiledTool {
+    /// A tool of which only the input schema is known.
+    pub fn of_schema(schema: Schema) -> Self {
+        Self { schema: Some(schema), headers: ParamHeaders::default(), bytes: 0 }
+    }
+
+    pub const fn schema(&self) -> Option<&Schema> {
+        self.schema.as_ref()
+    }
+
     pub fn new(definition: String) -> Self {
         let mut bytes = definition.len();
         let definition = ToolDefinition::read(definition);

@@ -17,9 +17,6 @@ use crate::change::checks;
 use crate::change::keys::KeysNeeded;
 use crate::web::problem::AdminApiError;
 
-/// The cluster version from which every node can load a policy that names `secrets_v2` or
-/// `approvers`.
-const NEWER_POLICY_WORDS: u16 = 13;
 /// The deny-all policy that applies to a grant without a policy.
 const NOTHING_ALLOWED: &str = r#"{"version":"1"}"#;
 

@@ -10,7 +10,7 @@ use tollbook_api::{CallTrace, CallTraceStep, TraceRequest};
 use tollbook_audit::namespaces::Namespace;
 use tollbook_policy::json::{Kind, ProfileLimits, parse};
 use tollbook_policy::load;
-use tollbook_policy::{Counters, Pin, TracedCondition, TracedRule, TracedStep, TracedValue, Truth};
+use tollbook_policy::{CallInputs, TracedCondition, TracedRule, TracedStep, TracedValue, Truth};
 use tollbook_state::command::GuardrailScope;
 
 use super::operations;
@@ -47,13 +47,12 @@ pub(crate) async fn trace(
             guardrails.iter().filter_map(|(name, text)| Some((Some(name), load(text).ok()?)));
         for (guardrail, policy) in [(None, policy)].into_iter().chain(compiled) {
             let namespace = guardrail.map_or(Namespace::Central, |name| Namespace::Guardrail(name));
-            if let Err(mut denied) =
-                Counters::new().admit(&policy, tool, arguments, Pin::Free(None))
-            {
+            let trace = policy.trace(tool, arguments, &CallInputs::default());
+            if let Some(mut denied) = trace.denied {
                 denied.rule = namespace.rule(&denied.rule);
                 denials.push(denied);
             }
-            let own = policy.trace(tool, arguments, &Counters::new()).steps;
+            let own = trace.steps;
             steps.extend(
                 own.iter().map(|it| CallTraceStep { guardrail: guardrail.cloned(), ..shown(it) }),
             );

@@ -7,9 +7,8 @@ mod locks;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use serde::Deserialize;
-
 use tollbook_audit::hex;
+use tollbook_audit::read::{IntentView, OutcomeView, RecordError, RecordKind};
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{
     CallInputs, Cause, Deferred, LimitCause, Pin, Policy, Schema, ToolDefinition, Verdict,
@@ -24,81 +23,28 @@ use tollbook_audit::namespaces::Namespace;
 use tollbook_gate::known::ValueKeys;
 use tollbook_state::command::PolicyDigest;
 
-/// The fields of an intent or an outcome that a replay reads.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct RecordedCall {
-    pub(super) call: String,
-    pub(super) t: u64,
-    pub(super) node: u32,
-    pub(super) grant: String,
-    pub(super) label: String,
-    pub(super) tool: Option<String>,
-    pub(super) rule: Option<String>,
-    pub(super) commitments: Vec<(String, String)>,
-    policy: Option<RecordedPolicy>,
-    owner: Option<String>,
-    server: String,
-    tool_definition: Option<String>,
-    reservations: Vec<RecordedCharge>,
-    refunds: Vec<RecordedCharge>,
-    argument_keys: Vec<String>,
-    argument_keys_more: u64,
-    clear: Vec<(String, String)>,
-    resumes: Option<String>,
-    status: Option<String>,
-    cause: Option<String>,
-    payload_missing: Option<String>,
-    pub(super) method: String,
-    reason: Option<String>,
-    request: Option<String>,
-    prompt: Option<String>,
-    shadow: Option<String>,
-    shadow_rule: Option<String>,
-    shadow_of: Option<String>,
-    guardrails: Vec<(String, String)>,
-    checks: Vec<(String, String)>,
-}
-
-#[derive(Debug, Deserialize)]
-struct RecordedPolicy {
-    name: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct RecordedCharge {
-    counter: String,
-    window: String,
-    scope: String,
-    amount: u64,
-}
-
-impl RecordedCall {
-    /// Whether this is a tool call that was evaluated by the subject.
-    pub(super) fn is_under(&self, subject: &ReplaySubject) -> bool {
-        self.tool.is_some() && self.names_policy(subject)
+impl ReplaySubject {
+    /// Whether this is a tool call that the subject evaluated.
+    pub(super) fn evaluated_tool(&self, call: &IntentView<'_>) -> bool {
+        call.tool.is_some() && self.evaluated(call)
     }
 
-    /// Whether this call, of any method, was evaluated by the subject.
-    pub(super) fn names_policy(&self, subject: &ReplaySubject) -> bool {
-        let is_named = match subject.is_guardrail {
-            true => self.guardrails.iter().any(|(name, _)| *name == subject.name),
-            false => self.policy.as_ref().is_some_and(|policy| policy.name == subject.name),
+    /// Whether the subject evaluated this call, of any method.
+    pub(super) fn evaluated(&self, call: &IntentView<'_>) -> bool {
+        let is_named = match self.is_guardrail {
+            true => call.context.guardrails.iter().any(|(name, _)| *name == *self.name),
+            false => call.policy.as_ref().is_some_and(|policy| *policy.name == *self.name),
         };
-        is_named && subject.covers_server(&self.server)
+        is_named && self.covers_server(&call.server)
     }
+}
 
-    fn is_locked(&self) -> bool {
-        self.reason.as_deref() == Some("locked")
-    }
-
-    /// `allow`, `deny`, or `ask` if the call needed approval, whether or not it had it.
-    pub(super) fn decision(&self) -> &'static str {
-        match (&self.rule, self.reason.as_deref()) {
-            (None, _) if self.request.is_none() && self.prompt.is_none() => "allow",
-            (None, _) | (Some(_), Some("ask" | "refused")) => "ask",
-            (Some(_), _) => "deny",
-        }
+/// `allow`, `deny`, or `ask` if the call needed approval, whether or not it had it.
+pub(super) fn recorded_decision(call: &IntentView<'_>) -> &'static str {
+    match (call.is_allowed(), call.reason()) {
+        (true, _) if call.request.is_none() && call.context.prompt.is_none() => "allow",
+        (true, _) | (false, Some("ask" | "refused")) => "ask",
+        (false, _) => "deny",
     }
 }
 
@@ -152,27 +98,35 @@ impl<'p> Replayer<'p> {
     }
 
     /// Takes note of an outcome, or of a call under another policy, which may share a counter.
-    pub(super) fn observe(&mut self, record: &RecordedCall) {
-        self.recount.observe(record);
+    pub(super) fn observe(&mut self, record: &[u8]) -> Result<(), RecordError> {
+        if RecordKind::Intent.is_of(record) {
+            self.recount.add_shared(&IntentView::parse(record)?);
+        } else {
+            self.recount.settle(&OutcomeView::parse(record)?);
+        }
+        Ok(())
     }
 
     /// Evaluates the next call. `kept` has its arguments, if they match its commitment.
-    pub(super) fn evaluate(&mut self, call: &RecordedCall, kept: Option<String>) -> DraftDecision {
+    pub(super) fn evaluate(
+        &mut self,
+        call: &IntentView<'_>,
+        kept: Option<String>,
+    ) -> DraftDecision {
         let draft = self.draft;
         let tool = call.tool.as_deref().unwrap_or_default();
         if let Some(rule) = self.locks.denies(draft, call) {
             return DraftDecision::Denied(rule);
         }
         if let Some(rule) = call
-            .rule
-            .as_ref()
+            .rule()
             .filter(|rule| rule.starts_with("/pin/") || self.subject.is_foreign_rule(rule))
         {
-            return DraftDecision::Denied(rule.clone());
+            return DraftDecision::Denied(rule.to_owned());
         }
         // The recorded denial has ended the evaluation before the other guardrails.
         if let Some(decision) =
-            call.rule.as_ref().and_then(|_| self.by_guardrails(call, tool, kept.as_deref()))
+            call.rule().and_then(|_| self.by_guardrails(call, tool, kept.as_deref()))
         {
             return decision;
         }
@@ -190,7 +144,7 @@ impl<'p> Replayer<'p> {
                 return DraftDecision::Unknown(why);
             }
         };
-        if call.payload_missing.is_some() && draft.capture(Some(tool)).required {
+        if call.payload.missing.is_some() && draft.capture(Some(tool)).required {
             return DraftDecision::Denied("/audit/required".to_owned());
         }
         let doubt = match self.recount.room(call, permit.charges()) {
@@ -215,7 +169,7 @@ impl<'p> Replayer<'p> {
     /// The decision of the server's guardrails, other than the draft, if one of them denies.
     fn by_guardrails(
         &mut self,
-        call: &RecordedCall,
+        call: &IntentView<'_>,
         tool: &str,
         kept: Option<&str>,
     ) -> Option<DraftDecision> {
@@ -245,12 +199,17 @@ impl<'p> Replayer<'p> {
 
     /// Why a deferred rule may match. Values are looked up in the sets as they are now, and a
     /// check's recorded decision stands.
-    fn doubt(&self, call: &RecordedCall, rule: &Deferred) -> Option<&'static str> {
+    fn doubt(&self, call: &IntentView<'_>, rule: &Deferred) -> Option<&'static str> {
         if let Some(question) = &rule.check {
-            let mut decisions =
-                call.checks.iter().filter(|(name, _)| *name == question.check).peekable();
+            let mut decisions = call
+                .context
+                .checks
+                .decisions
+                .iter()
+                .filter(|(name, _)| **name == *question.check)
+                .peekable();
             let has_allowed =
-                decisions.peek().is_some() && decisions.all(|(_, verdict)| verdict == "allow");
+                decisions.peek().is_some() && decisions.all(|(_, verdict)| *verdict == *"allow");
             return (!has_allowed).then_some("it depends on an external check");
         } else if rule.marked.is_some() {
             return Some("it depends on marks");
@@ -269,37 +228,37 @@ impl<'p> Replayer<'p> {
 
     /// Takes the next call's recorded shadow decision, and counts the limits of the draft, which is
     /// that shadow. Gives the decision and its rule; none if the shadow did not evaluate the call.
-    pub(super) fn shadowed(&mut self, call: &RecordedCall) -> Option<(String, Option<String>)> {
+    pub(super) fn shadowed(&mut self, call: &IntentView<'_>) -> Option<(String, Option<String>)> {
         if let Some(rule) = self.locks.denies(self.draft, call) {
             return Some(("deny".to_owned(), Some(rule)));
         }
         // A call has one shadow decision, which may be that of another policy's shadow.
-        let own = self.subject.is_guardrail.then_some(&self.subject.name);
-        if call.shadow_of.as_ref() != own {
+        let own = self.subject.is_guardrail.then_some(&*self.subject.name);
+        if call.context.shadow_of.as_deref() != own {
             return None;
         }
         // A shadow is evaluated without the other policies' limits.
-        if call.rule.as_deref().is_some_and(|rule| self.subject.is_foreign_rule(rule))
-            && call.reason.as_deref() == Some("limit")
+        if call.rule().is_some_and(|rule| self.subject.is_foreign_rule(rule))
+            && call.reason() == Some("limit")
         {
-            return Some(("deny".to_owned(), call.rule.clone()));
+            return Some(("deny".to_owned(), call.rule().map(String::from)));
         }
         let is_counted = |rule: &str| {
             !rule.starts_with("/pin/") && self.draft.limits().iter().all(|it| it.rule != rule)
         };
-        if call.shadow.as_deref() == Some("deny")
-            && call.shadow_rule.as_deref().is_some_and(is_counted)
+        if call.shadow.decision.as_deref() == Some("deny")
+            && call.shadow.rule.as_deref().is_some_and(is_counted)
         {
             self.locks.count(self.draft, call);
         }
         let charges = call.tool.as_deref().map(|tool| self.draft.possible_charges(tool));
         let charges = charges.unwrap_or_default();
-        let decision = call.shadow.as_deref();
+        let decision = call.shadow.decision.as_deref();
         if decision != Some("allow") {
             if decision != Some("deny") {
                 self.recount.charge(call, &charges, false);
             }
-            return Some((decision?.to_owned(), call.shadow_rule.clone()));
+            return Some((decision?.to_owned(), call.shadow.rule.clone().map(String::from)));
         }
         let (counted, unread): (Vec<_>, Vec<_>) =
             charges.iter().partition(|it| it.amount.is_some());
@@ -322,18 +281,19 @@ impl<'p> Replayer<'p> {
     fn decide(
         &mut self,
         draft: &Policy,
-        call: &RecordedCall,
+        call: &IntentView<'_>,
         tool: &str,
         kept: Option<String>,
     ) -> Result<Verdict, &'static str> {
-        let is_cut = |text: &str| text.ends_with('…');
-        if is_cut(tool) {
+        if tool.ends_with('…') {
             return Err("the tool name is truncated in the audit log");
         }
-        let has_keys =
-            call.argument_keys_more == 0 && !call.argument_keys.iter().any(|key| is_cut(key));
         let text = kept.or_else(|| {
-            draft.substitute_arguments(tool, has_keys.then_some(&call.argument_keys), &call.clear)
+            draft.substitute_arguments(
+                tool,
+                call.whole_argument_keys().as_deref(),
+                &call.clear.to_vec(),
+            )
         });
         let json = text
             .and_then(|text| parse(text, &ProfileLimits::CALL).ok())
@@ -354,7 +314,7 @@ impl<'p> Replayer<'p> {
     fn inputs(
         &self,
         draft: &Policy,
-        call: &RecordedCall,
+        call: &IntentView<'_>,
         tool: &str,
     ) -> Result<CallInputs, &'static str> {
         let needed = draft.needed_inputs(tool);

@@ -1,19 +1,20 @@
 //! Adds replayed calls to their report.
 
 use tollbook_api::{ReplayReport, ReplayedCall};
+use tollbook_audit::read::IntentView;
 
-use super::evaluate::{DraftDecision, RecordedCall};
+use super::evaluate::DraftDecision;
 
 const NEWEST_MAX: usize = 300;
 
 pub(super) fn add(
     report: &mut ReplayReport,
     index: u64,
-    call: RecordedCall,
+    call: &IntentView<'_>,
     decision: DraftDecision,
 ) {
     report.until = call.t;
-    let (calls, why) = match (decision, call.rule) {
+    let (calls, why) = match (decision, call.rule().map(String::from)) {
         (DraftDecision::Passes, None) | (DraftDecision::Denied(_), Some(_)) => {
             report.unchanged += 1;
             return;
@@ -27,8 +28,8 @@ pub(super) fn add(
     calls.newest.push_front(ReplayedCall {
         index,
         t: call.t,
-        grant: call.label,
-        tool: call.tool.unwrap_or_default(),
+        grant: call.label.clone().into(),
+        tool: call.tool.as_deref().unwrap_or_default().to_owned(),
         why,
     });
 }

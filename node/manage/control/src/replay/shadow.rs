@@ -5,9 +5,10 @@ use std::io;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::replay::evaluate::{RecordedCall, Replayer};
+use crate::replay::evaluate::{Replayer, recorded_decision};
 use tollbook_api::{ShadowChange, ShadowReport};
 use tollbook_audit::dir::Records;
+use tollbook_audit::read::IntentView;
 use tollbook_audit::{Head, Micros};
 use tollbook_policy::Policy;
 use tollbook_state::ShadowPolicy;
@@ -55,12 +56,12 @@ pub fn compare(
         if index < shadow.index || !is_of_call(&bytes) {
             continue;
         }
-        let call: RecordedCall = serde_json::from_slice(&bytes)?;
-        if !call.names_policy(&subject) {
-            counter.observe(&call);
+        let Some(call) = IntentView::parse(&bytes).ok().filter(|call| subject.evaluated(call))
+        else {
+            counter.observe(&bytes).map_err(io::Error::other)?;
             continue;
-        }
-        let active = call.decision();
+        };
+        let active = recorded_decision(&call);
         let shadowed = counter.shadowed(&call);
         report.until = call.t.max(since.0);
         match shadowed {
@@ -68,13 +69,14 @@ pub fn compare(
             None => report.not_evaluated += 1,
             Some((decision, _)) if decision == active => report.unchanged += 1,
             Some((decision, rule)) => {
-                let mut key =
-                    (call.tool.unwrap_or(call.method), active, decision, rule.or(call.rule));
+                let tool = call.tool.as_deref().unwrap_or(&call.method).to_owned();
+                let rule = rule.or_else(|| call.rule().map(String::from));
+                let mut key = (tool, active, decision, rule);
                 if changes.len() >= CHANGES_MAX && !changes.contains_key(&key) {
                     (key.0, key.3) = (OTHER_TOOLS.to_owned(), None);
                 }
                 let change = changes.entry(key).or_default();
-                (change.calls, change.last_call) = (change.calls + 1, call.call);
+                (change.calls, change.last_call) = (change.calls + 1, call.call.into());
             }
         }
     }

@@ -1,18 +1,12 @@
 //! `tollbook audit`: defines the audit log commands, and implements `tail`, `search` and `verify`.
 
 use std::io::{self, IsTerminal as _};
-use std::num::NonZero;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use tollbook_audit::dir::VerifyOptions;
-use tollbook_audit::report::Strictness;
-use tollbook_audit::verify::{ClientReceipt, Depth};
 use tollbook_report::EvidenceQuery;
-use tollbook_verify::folder::LogChoiceArgs;
 use tollbook_verify::report::{self, AuditReportArgs};
-use tollbook_verify::trust::TrustArgs;
 use tollbook_verify::verification::{self, VerificationArgs};
 
 pub(super) use self::calls::{BackupKeyArgs, CallSource, CallSourceArgs};

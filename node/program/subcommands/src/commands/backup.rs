@@ -33,7 +33,7 @@ use super::replayed::{applied_rows, missing_rows};
 use super::run::{failure, of_node, runtime};
 use super::{Exit, Failure, NodeArgs, Output, note, out, warn};
 use crate::backup::{CreateError, archive, create};
-use crate::client::{AdminClient, ClientError};
+use crate::client::AdminClient;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

@@ -5,8 +5,9 @@ use serde_json::json;
 
 use tollbook_authoring::cedar::{CedarExport, ExportOptions, ImportOptions, export, import};
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, Pin, Verdict, check};
+use tollbook_policy::{Pin, Verdict, check};
 
+use crate::counters::Counters;
 use crate::{decision, stored};
 
 fn permit(tool: &str, clauses: &str) -> String {

@@ -4,8 +4,9 @@ use serde_json::{Map, Value, json};
 
 use tollbook_authoring::facts::OperatorFacts;
 use tollbook_authoring::recommend::{Recommendation, recommend_with};
-use tollbook_policy::{Counters, check};
+use tollbook_policy::check;
 
+use crate::counters::Counters;
 use crate::{decision, described};
 
 /// An argument's name ends in `?` if it is optional, and in `#` if it is a number.

@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use tollbook_authoring::recommend::recommend_for_hooks;
-use tollbook_policy::{Counters, check};
+use tollbook_policy::check;
 
+use crate::counters::Counters;
 use crate::{decision, stored};
 
 const WORKSPACE: &str = "/home/dev/shop";

@@ -4,9 +4,10 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use tollbook_authoring::learn::{KnownArguments, LearnedPolicy, Learner, ObservedCall};
+use tollbook_policy::check;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, check};
 
+use crate::counters::Counters;
 use crate::{decision, described};
 
 fn learn(calls: &[String], margin: u32) -> LearnedPolicy {

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use tollbook_authoring::library::LibraryEntry;
-use tollbook_policy::{Counters, Policy, check};
+use tollbook_policy::{Policy, check};
 
+use crate::counters::Counters;
 use crate::facts::release_tools;
 use crate::{decision, stored};
 

@@ -9,12 +9,17 @@ use serde_json::Value;
 
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Counters, Pin, Policy};
+use tollbook_policy::{Pin, Policy};
+
+use self::counters::Counters;
 
 #[cfg(test)]
 mod cedar;
 #[cfg(test)]
 mod classify;
+#[cfg(test)]
+#[path = "../../../policy/tests/policy/counters.rs"]
+mod counters;
 #[cfg(test)]
 mod exceptions;
 #[cfg(test)]

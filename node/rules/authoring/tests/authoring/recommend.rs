@@ -7,8 +7,9 @@ use tollbook_authoring::library::{AgentPolicy, LibraryEntry};
 use tollbook_authoring::recommend::{
     Recommendation, ToolTreatment, recommend, recommend_for_hooks,
 };
-use tollbook_policy::{Counters, check};
+use tollbook_policy::check;
 
+use crate::counters::Counters;
 use crate::facts::{entries_with_lists, release_tools};
 use crate::{decision, described, servers};
 

@@ -6,8 +6,9 @@ use tollbook_authoring::classify::ToolClass::{Destroy, Execute, Money, Secret, S
 use tollbook_authoring::facts::OperatorFacts;
 use tollbook_authoring::recommend::{Recommendation, recommend_with};
 use tollbook_authoring::roles::role_names;
-use tollbook_policy::{Counters, check};
+use tollbook_policy::check;
 
+use crate::counters::Counters;
 use crate::exceptions::{assert_decisions, tool};
 use crate::{decision, described, servers};
 

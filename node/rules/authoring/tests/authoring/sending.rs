@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use tollbook_authoring::recommend::recommend;
-use tollbook_policy::{Counters, Policy, check};
+use tollbook_policy::{Policy, check};
 
+use crate::counters::Counters;
 use crate::{decision, described};
 
 /// A tool whose arguments are strings.

@@ -1,7 +1,9 @@
 //! Helpers shared by the data-driven tests.
 
+use crate::counters::Counters;
+
 use tollbook_policy::json::{Json, ProfileLimits, Value, parse};
-use tollbook_policy::{Counters, Explanation, Pin, Policy, Verdict, check};
+use tollbook_policy::{Explanation, Pin, Policy, Verdict, check};
 
 /// Parses a JSON Lines file.
 pub(crate) fn rows(text: &str) -> Vec<Json> {

@@ -9,10 +9,11 @@ use std::path::Path;
 
 use tollbook_policy::json::{ParseErrorKind, ProfileErrorKind, ProfileLimits, Value, parse};
 use tollbook_policy::{
-    AuditLevel, Cause, Counters, Explanation, MethodDecision, Policy, check, method_without_policy,
+    AuditLevel, Cause, Explanation, MethodDecision, Policy, check, method_without_policy,
 };
 
 use crate::common::{load, resolve, rows, run, text};
+use crate::counters::Counters;
 
 /// A policy, and the counters of its calls so far.
 struct Group {

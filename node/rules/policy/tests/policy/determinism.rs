@@ -5,9 +5,10 @@ use std::fmt::Write as _;
 use std::process::Command;
 
 use tollbook_fuzz::{EncodingStyle, Outcome, SeededRng, Tree};
-use tollbook_policy::{Counters, Policy};
+use tollbook_policy::Policy;
 
 use crate::common::{document, load, rows, run};
+use crate::counters::Counters;
 use crate::oracle::generate;
 
 const POLICIES: u64 = 400;

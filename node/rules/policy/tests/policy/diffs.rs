@@ -4,9 +4,10 @@
 use proptest::prelude::{ProptestConfig, Strategy, any, prop, proptest};
 use serde_json::Value;
 
-use tollbook_policy::{Change, Counters, Direction, Policy, check, diff};
+use tollbook_policy::{Change, Direction, Policy, check, diff};
 
 use crate::common::{document, load, rows, run};
+use crate::counters::Counters;
 use crate::strategies::{call, policy};
 
 /// Collects the JSON pointers of all values in a document except the root.

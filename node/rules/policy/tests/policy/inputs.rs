@@ -1,11 +1,10 @@
 //! Errors, diffs, traces and the selection of inputs for rules on the caller and the time. Their
 //! decisions are in `corpus/inputs.jsonl`.
 
-use tollbook_policy::{
-    CallerClaims, Counters, Direction, IndeterminateReason, LocalTime, Pin, check, diff,
-};
+use tollbook_policy::{CallerClaims, Direction, IndeterminateReason, LocalTime, Pin, check, diff};
 
 use crate::common::{document, load};
+use crate::counters::Counters;
 
 fn denying(conditions: &str) -> String {
     format!(

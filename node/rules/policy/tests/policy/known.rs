@@ -4,9 +4,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use tollbook_policy::ValueKind::{Account, Email, Host, Id};
-use tollbook_policy::{Counters, Direction, Pin, Policy, diff, layout};
+use tollbook_policy::{Direction, Pin, Policy, diff, layout};
 
 use crate::common::{document, load};
+use crate::counters::Counters;
 
 fn text(tool: &Value) -> String {
     let sets = json!({"own": {"kind": "email"}, "all": {"kind": "email", "shared": true}});

@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use tollbook_policy::json::Value;
-use tollbook_policy::{Counters, Explanation, Finding, Policy, Verdict, check};
+use tollbook_policy::{Explanation, Finding, Policy, Verdict, check};
 
 use crate::common::{document, load, resolve, run};
+use crate::counters::Counters;
 
 /// Conditions on one path, each about another kind of value.
 const CONDITIONS: [&str; 24] = [

@@ -11,6 +11,8 @@ mod control;
 #[cfg(test)]
 mod corpus;
 #[cfg(test)]
+mod counters;
+#[cfg(test)]
 mod definitions;
 mod determinism;
 #[cfg(test)]

@@ -14,10 +14,11 @@ mod place;
 use std::collections::BTreeMap;
 
 use tollbook_fuzz::{EncodingStyle, SeededRng, Tree};
-use tollbook_policy::{ConditionEdition, Counters, MethodDecision, Policy};
+use tollbook_policy::{ConditionEdition, MethodDecision, Policy};
 
 use self::naive::{By, Denial};
 use crate::common::{document, load, run};
+use crate::counters::Counters;
 
 /// The default number of decisions; `TOLLBOOK_ORACLE_DECISIONS` overrides it.
 const DECISIONS: u64 = 50_000;

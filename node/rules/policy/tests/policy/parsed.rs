@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{Counters, Direction, Policy, check, diff, limits, only_restricts};
+use tollbook_policy::{Direction, Policy, check, diff, limits, only_restricts};
 
 use crate::common::{document, load};
+use crate::counters::Counters;
 
 fn sql(path: &str, op: &str) -> Value {
     let value = json!({"dialect": "postgres", "statements": ["select"], "tables": ["orders"]});

@@ -4,11 +4,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{
-    ConditionEdition, Counters, Delivery, Detector, Direction, Pin, Verdict, check, diff,
-};
+use tollbook_policy::{ConditionEdition, Delivery, Detector, Direction, Pin, Verdict, check, diff};
 
 use crate::common::{document, load, rows, text};
+use crate::counters::Counters;
 
 /// Card numbers without their check digit.
 const CARD_STARTS: &str = "4[0-9]{14}|4[0-9]{17}|5[1-5][0-9]{13}|2[3-6][0-9]{13}|3[47][0-9]{12}|\

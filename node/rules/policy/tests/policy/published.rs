@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tollbook_policy::{Counters, Policy};
+use tollbook_policy::Policy;
 
 use crate::common::{document, load, rows, run, text};
+use crate::counters::Counters;
 
 fn seed(name: &str) -> Policy {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/policies");

@@ -7,9 +7,10 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use tollbook_policy::json::{ProfileLimits, parse_syntax};
-use tollbook_policy::{Counters, Pin, Schema, UnusableSchemaPart, check};
+use tollbook_policy::{Pin, Schema, UnusableSchemaPart, check};
 
 use crate::control::{document, read};
+use crate::counters::Counters;
 
 /// The keywords that Tollbook does not check.
 const EXCLUDED: [&str; 3] = ["$dynamicRef", "unevaluatedItems", "unevaluatedProperties"];

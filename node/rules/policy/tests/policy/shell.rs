@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{ConditionEdition, Counters, LanguageVersion, Policy, Truth, check};
+use tollbook_policy::{ConditionEdition, LanguageVersion, Policy, Truth, check};
 use tollbook_shell::limits;
 
 use crate::common::{document, load};
+use crate::counters::Counters;
 
 fn text(path: &str, rule: &Value) -> String {
     let condition = json!({"path": path, "op": "shell", "value": rule});

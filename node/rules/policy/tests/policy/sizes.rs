@@ -1,8 +1,9 @@
 //! Checks that each size limit of a policy has its own error, and applies exactly at its boundary.
 
-use tollbook_policy::{Counters, check, limits};
+use tollbook_policy::{check, limits};
 
 use crate::common::{document, load, run};
+use crate::counters::Counters;
 
 /// Codes of the errors.
 fn errors(text: &str) -> Vec<&'static str> {

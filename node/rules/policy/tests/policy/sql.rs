@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{Counters, check};
+use tollbook_policy::check;
 
 use crate::common::{document, load};
+use crate::counters::Counters;
 
 fn policy(value: &Value) -> String {
     let rule = json!({"conditions": [{"path": "args.sql", "op": "sql", "value": value}]});

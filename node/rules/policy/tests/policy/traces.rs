@@ -4,11 +4,12 @@ use proptest::prelude::{ProptestConfig, prop, proptest};
 
 use tollbook_policy::json::{Kind, Value};
 use tollbook_policy::{
-    Counters, Explanation, IndeterminateReason, LimitCause, Policy, Trace, TraceStep,
-    TracedCondition, TracedStep, TracedValue, Truth,
+    Explanation, IndeterminateReason, LimitCause, Policy, Trace, TraceStep, TracedCondition,
+    TracedStep, TracedValue, Truth,
 };
 
 use crate::common::{document, load, run};
+use crate::counters::Counters;
 use crate::strategies::{call, policy};
 
 /// The rule and reason of the first denial, derived from the trace alone.

@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 
+use tollbook_audit::read::IntentView;
 use tollbook_policy::{AutoLock, DenialWindows, Policy};
 use tollbook_state::UserKey;
-
-use super::RecordedCall;
 
 #[derive(Debug, Default)]
 pub(super) struct LockReplay {
@@ -22,7 +21,7 @@ enum LockedParty {
     User(String),
 }
 
-fn party(call: &RecordedCall, locks_user: bool) -> LockedParty {
+fn party(call: &IntentView<'_>, locks_user: bool) -> LockedParty {
     match call.owner.as_deref() {
         Some(user) if locks_user => LockedParty::User(UserKey::of(user).into()),
         _ => LockedParty::Grant(call.label.split('/').next().unwrap_or_default().to_owned()),
@@ -31,9 +30,12 @@ fn party(call: &RecordedCall, locks_user: bool) -> LockedParty {
 
 impl LockReplay {
     /// The rule of the lock that denies this call: a real one, or one of the draft.
-    pub(super) fn denies(&mut self, draft: &Policy, call: &RecordedCall) -> Option<String> {
-        if call.is_locked() || draft.auto_locks().is_empty() {
-            return if call.is_locked() { call.rule.clone() } else { None };
+    pub(super) fn denies(&mut self, draft: &Policy, call: &IntentView<'_>) -> Option<String> {
+        if call.reason() == Some("locked") {
+            return call.rule().map(String::from);
+        }
+        if draft.auto_locks().is_empty() {
+            return None;
         }
         self.active(call).or_else(|| {
             let tool = call.tool.as_deref()?;
@@ -45,7 +47,7 @@ impl LockReplay {
     }
 
     /// Counts a call that a rule of the draft denies.
-    pub(super) fn count(&mut self, draft: &Policy, call: &RecordedCall) {
+    pub(super) fn count(&mut self, draft: &Policy, call: &IntentView<'_>) {
         if call.tool.is_some() && !draft.auto_locks().is_empty() {
             let denials = self.denials.entry(party(call, false)).or_default();
             for rule in denials.count(draft.auto_locks(), call.t) {
@@ -54,13 +56,13 @@ impl LockReplay {
         }
     }
 
-    fn active(&self, call: &RecordedCall) -> Option<String> {
+    fn active(&self, call: &IntentView<'_>) -> Option<String> {
         let locks = [true, false].map(|locks_user| self.locks.get(&party(call, locks_user)));
         let active = locks.into_iter().flatten().find(|(until, _)| call.t < *until);
         active.map(|(_, rule)| rule.clone())
     }
 
-    fn place(&mut self, rule: &AutoLock, call: &RecordedCall) {
+    fn place(&mut self, rule: &AutoLock, call: &IntentView<'_>) {
         let until = call.t.saturating_add(u64::from(rule.seconds) * 1_000_000);
         let lock = self.locks.entry(party(call, rule.locks_user)).or_default();
         if lock.0 < until {

@@ -3,14 +3,10 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 use url::Url;
 
-use tollbook_audit::dir::{self, VerifyOptions};
-use tollbook_report::{EvidenceQuery, Format};
-use tollbook_verify::folder::LogChoiceArgs;
-
-use tollbook_verify::trust::TrustArgs;
+use tollbook_audit::dir;
 
 use super::proof::failure;
 use super::witness;

@@ -5,16 +5,19 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, Read as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use tollbook_gate::decide::tools::CompiledTool;
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
-use tollbook_policy::{Counters, Explanation, Pin, Policy, Schema, check};
+use tollbook_policy::{Policy, check};
 
 use super::{FILE_BYTES_MAX, api_all, open, read_limited};
 use crate::commands::text_file::decode_file;
 use crate::commands::{Failure, findings, note};
+use crate::scenario::{ScenarioCallResult, SingleGrantGateway};
 
 pub(super) const ALLOW: &str = "allow";
 pub(super) const DENY: &str = "deny";
@@ -53,13 +56,13 @@ pub(super) enum MalformedCall {
     Utf8,
 }
 
-/// A policy's text and compiled form, with the counters that earlier calls have used.
+/// A policy's text and compiled form, with the gateway that counts its calls.
 pub(super) struct OfflineEvaluator {
     pub(super) text: String,
-    pub(super) policy: Policy,
-    pub(super) counters: Counters,
+    pub(super) policy: Arc<Policy>,
+    pub(super) gateway: SingleGrantGateway,
     /// The accepted schemas, by tool.
-    pub(super) schemas: BTreeMap<String, Schema>,
+    pub(super) schemas: BTreeMap<String, Arc<CompiledTool>>,
 }
 
 /// A well-formed call that can be evaluated.
@@ -70,7 +73,9 @@ pub(super) struct OfflineCall {
 
 impl OfflineEvaluator {
     pub(super) fn new(text: String, policy: Policy) -> Self {
-        Self { text, policy, counters: Counters::new(), schemas: BTreeMap::new() }
+        let policy = Arc::new(policy);
+        let gateway = SingleGrantGateway::new(Arc::clone(&policy), &[]);
+        Self { text, policy, gateway, schemas: BTreeMap::new() }
     }
 
     /// Reads a policy file. `None` if it has errors, which have been printed.
@@ -95,15 +100,19 @@ impl OfflineEvaluator {
     /// Takes the caller and the time for the next evaluation from the call's `user` and `time`.
     pub(super) fn take_inputs(&mut self, call: &OfflineCall) -> Result<(), MalformedCall> {
         let given = self.policy.given_inputs(call.fields());
-        self.counters.inputs = given.map_err(MalformedCall::Inputs)?;
+        self.gateway.inputs = given.map_err(MalformedCall::Inputs)?;
         Ok(())
     }
 
     /// Evaluates a call, and counts it against the limits.
     pub(super) fn evaluate(&mut self, tool: &str, arguments: Option<Value<'_>>) -> CallEvaluation {
-        let pin = Pin::Free(self.schemas.get(tool));
-        let admitted = self.counters.admit(&self.policy, tool, arguments, pin);
-        admitted.map_or_else(CallEvaluation::deny, |()| CallEvaluation::allow())
+        match self.gateway.call(tool, arguments, self.schemas.get(tool).cloned()) {
+            Some(ScenarioCallResult::Allowed(_)) => CallEvaluation::allow(),
+            Some(ScenarioCallResult::Denied(denial)) => CallEvaluation::of_denial(denial),
+            Some(ScenarioCallResult::Unauthorised) | None => {
+                MalformedCall::Inputs("the call exceeds the gateway's system limits").line()
+            }
+        }
     }
 }
 
@@ -119,17 +128,6 @@ impl CallEvaluation {
             pointer: denial.pointer,
             reason: denial.reason.map(str::to_owned),
             message: denial.message,
-        }
-    }
-
-    pub(super) fn deny(denied: Explanation) -> Self {
-        let Explanation { rule, pointer, reason, message } = denied;
-        Self {
-            verdict: DENY,
-            rule: Some(rule),
-            pointer,
-            reason: reason.map(str::to_owned),
-            message,
         }
     }
 }

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use serde::Serialize;
 
+use tollbook_gate::decide::tools::CompiledTool;
 use tollbook_policy::json::{Kind, ProfileLimits, parse_any_numbers};
 use tollbook_policy::{Schema, is_label};
 
@@ -65,15 +67,16 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
         if !trial.text.contains(&format!("seen.{label}\"")) {
             out::warn(&format!("no rule of the policy reads `seen.{label}`"));
         }
-        trial.counters.add_seen(label.clone(), *bytes);
+        trial.gateway.add_seen(label, *bytes);
     }
     for (name, value) in &eval.known {
         let shown = findings::shown(value, 80);
         match trial.policy.sets().iter().find(|set| set.name == *name) {
             None => out::warn(&format!("the policy has no set `{name}`")),
-            Some(set) if trial.counters.add_known(set, value) => {}
             Some(set) => {
-                out::warn(&format!("`{shown}` is left out: expected {}", set.kind.expected()));
+                if let Err(why) = trial.gateway.add_known(set, value) {
+                    out::warn(&format!("`{shown}` is left out: {why}"));
+                }
             }
         }
     }
@@ -116,8 +119,8 @@ fn evaluate(
         let trace = trial.policy.trace_with_schema(
             &tool,
             arguments,
-            &trial.counters,
-            trial.schemas.get(&*tool),
+            &trial.gateway,
+            trial.schemas.get(&*tool).and_then(|tool| tool.schema()),
         );
         trace::ShownTrace::of(&trace, eval.show_values)
     });
@@ -180,7 +183,7 @@ fn seen(text: &str) -> Result<(String, u64), &'static str> {
 }
 
 /// Compiles the input schemas in a tools file. An unusable schema is skipped with a warning.
-fn schemas(path: &Path) -> Result<BTreeMap<String, Schema>, Failure> {
+fn schemas(path: &Path) -> Result<BTreeMap<String, Arc<CompiledTool>>, Failure> {
     let unreadable = |why: String| Failure::File {
         path: path.to_owned(),
         source: io::Error::new(io::ErrorKind::InvalidData, why),
@@ -200,7 +203,7 @@ fn schemas(path: &Path) -> Result<BTreeMap<String, Schema>, Failure> {
             let name = findings::shown(&name, 60);
             out::warn(&format!("{name}: not checked: {part}"));
         }
-        Some((name.into_owned(), schema))
+        Some((name.into_owned(), Arc::new(CompiledTool::of_schema(schema))))
     });
     Ok(compiled.collect())
 }

@@ -5,6 +5,7 @@ use std::error::Error as _;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use serde::Serialize;
@@ -19,14 +20,15 @@ use tollbook_policy::{FitTolerance, KnownTools, Policy, compare_with_tools};
 
 use self::cases::{Cases, Expect, TestCase, TestStep};
 use self::coverage::Coverage;
-use self::guarded::GuardedPolicy;
+use crate::scenario::SingleGrantGateway;
+
 use super::call::{CallEvaluation, OfflineEvaluator, text_of};
 use super::{api_all, trace};
 use crate::commands::{Exit, Failure, Output, findings, note, out};
 
 mod cases;
 mod coverage;
-mod guarded;
+
 mod report;
 
 #[derive(Args, Debug)]
@@ -226,10 +228,9 @@ fn run_case(
     guardrails: &[Guardrail],
     covered: &mut Coverage,
 ) -> CaseResult {
-    trial.counters = tollbook_policy::Counters::new();
-    let mut guarded = GuardedPolicy::new(&trial.text, guardrails);
+    trial.gateway = SingleGrantGateway::new(Arc::clone(&trial.policy), guardrails);
     let steps = case.steps.drain(..);
-    case.played.extend(steps.map(|step| run_step(step, trial, guarded.as_mut(), covered)));
+    case.played.extend(steps.map(|step| run_step(step, trial, covered)));
     CaseResult::of(case)
 }
 
@@ -244,12 +245,7 @@ impl CaseResult {
     }
 }
 
-fn run_step(
-    step: TestStep,
-    trial: &mut OfflineEvaluator,
-    guarded: Option<&mut GuardedPolicy>,
-    covered: &mut Coverage,
-) -> StepResult {
+fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage) -> StepResult {
     let TestStep { call, line, expect } = step;
     let call = call.and_then(|call| trial.take_inputs(&call).map(|()| call));
     let (got, trace) = match &call {
@@ -257,11 +253,10 @@ fn run_step(
         Ok(call) => {
             let tool = call.tool();
             let arguments = call.arguments();
-            let trace = trial.policy.trace(&tool, arguments, &trial.counters);
+            let trace = trial.policy.trace(&tool, arguments, &trial.gateway);
             covered.count(&trace);
             let shown = trace::ShownTrace::of(&trace, true);
-            let alone = trial.evaluate(&tool, arguments);
-            let got = guarded.map_or(alone, |guarded| guarded.evaluate(call));
+            let got = trial.evaluate(&tool, arguments);
             // The trace has only the policy's own rules.
             let is_own = got.rule.as_deref().and_then(guardrail_in).is_none();
             (got, is_own.then_some(shown))

@@ -33,7 +33,7 @@ pub(super) fn deciding(source: &CallSource, row: &CallRow) -> Option<String> {
     let Ok((_, text)) = texts.text(digest) else {
         return Some("(not shown: these records lack the policy's text)".to_owned());
     };
-    let text = without_mark(&text).to_owned();
+    let text = without_mark(text).to_owned();
     let policy = json::parse(text, &ProfileLimits::CALL).ok()?;
     let (verb, part) = if pointer.contains("/require/") {
         ("required: ", pointer)

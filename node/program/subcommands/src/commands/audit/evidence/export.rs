@@ -28,7 +28,6 @@ use tollbook_verify::folder::OpenedLog;
 use tollbook_verify::report::EvidenceFilterArgs;
 use tollbook_verify::{progress, report};
 
-use super::EvidenceFilterArgs;
 use super::download::DownloadedLog;
 use crate::client::{AdminClient, ClientError};
 use crate::commands::audit::BackupKeyArgs;

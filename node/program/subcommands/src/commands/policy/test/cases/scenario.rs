@@ -137,7 +137,7 @@ impl<'d> CaseReader<'d> {
     pub(super) fn read_guardrails(&mut self, all: Value<'d>) -> Option<()> {
         let mut stage = ScenarioGateway::default();
         for (name, document) in self.members(all, "`guardrails`") {
-            let policy = Arc::new(self.policy(document, PolicyRole::Guardrail)?.0);
+            let policy = self.policy(document, PolicyRole::Guardrail)?.0;
             let fits = stage.add_guardrail(&name, Arc::clone(&policy)) == Effect::Done;
             let fault = "there are too many guardrails, or this one's name is too long";
             self.require(fits, document, fault)?;
@@ -152,7 +152,7 @@ impl<'d> CaseReader<'d> {
         &mut self,
         document: Value<'d>,
         role: PolicyRole,
-    ) -> Option<(Policy, Option<PathBuf>)> {
+    ) -> Option<(Arc<Policy>, Option<PathBuf>)> {
         let Some(written) = document.as_str() else {
             let tell = |found: Vec<tollbook_policy::Finding>| {
                 for one in found {
@@ -162,7 +162,7 @@ impl<'d> CaseReader<'d> {
             };
             let policy = applicable(document.raw()).map_err(tell).ok()?;
             self.check_role(document, document.raw(), role)?;
-            return Some((policy, None));
+            return Some((Arc::new(policy), None));
         };
         let path = self.folder.join(&*written);
         let trial = open_policy(&path)
@@ -196,7 +196,7 @@ impl<'d> CaseReader<'d> {
         let is_guardrail = self.guardrails.iter().any(|guardrail| guardrail.name == name);
         self.require(!is_guardrail, document, "a guardrail has this policy's name")?;
         let (policy, file) = self.policy(document, PolicyRole::Tested)?;
-        let effect = story.stage.apply(&name, Arc::new(policy));
+        let effect = story.stage.apply(&name, policy);
         story.policies.insert(name, file);
         Some(effect)
     }
