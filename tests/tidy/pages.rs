@@ -18,6 +18,10 @@ const PAGES: [(&str, &[&str]); 2] = [
             "storage/audit/src/limits.rs",
             "storage/audit/src/note.rs",
             "storage/audit/src/record.rs",
+            "storage/audit/src/record/calls.rs",
+            "storage/audit/src/record/changes.rs",
+            "storage/audit/src/record/cluster.rs",
+            "storage/audit/src/record/servers.rs",
         ],
     ),
 ];

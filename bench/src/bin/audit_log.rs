@@ -14,6 +14,7 @@ use std::process::{Command, ExitCode, Stdio};
 use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
 use tollbook_audit::note::LogKey;
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, GenesisRecord, IntentRecord, RecordVersion, RecordedDecision,
 };
@@ -355,18 +356,19 @@ fn denied(entry: &FrameOrigin, gs: u64) -> Vec<u8> {
         method: "tools/call",
         tool: Some("refund"),
         tool_definition: None,
-        verdict: RecordedDecision::Deny {
+        verdict: RecordedDecision::Deny(RecordedDenial {
             rule: "/tools/refund/deny_if/args.amount-gt",
             pointer: Some("/tools/refund/deny_if/0"),
             reason: None,
             message: None,
-        },
+        }),
         policy: None,
         grant_revision: 1,
         server_revision: 1,
         reservations: &[],
         argument_keys: &["amount", "order", "reason"],
         argument_keys_more: 0,
+        commitments_more: 0,
         commitments: &[],
         clear: &[],
         traceparent: None,

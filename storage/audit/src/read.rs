@@ -3,28 +3,35 @@
 //! character, and trailing bytes. From version 2 on, unknown fields and kinds are allowed: see
 //! `newer`.
 
+mod calls;
 mod cursor;
 #[cfg(feature = "std")]
 pub mod fields;
-mod kind;
 mod newer;
-mod payload;
+mod values;
 
 use alloc::borrow::Cow;
 use alloc::string::String;
 use core::fmt;
 
-use crate::limits::{
-    ARGUMENTS_MAX, CENSUS_MAX, CLEAR_MAX, CREDENTIALS_MAX, FIELDS_MAX, FINDS_MAX, MEMBERS_MAX,
-    RECORD_BYTES_MAX, RESERVATIONS_MAX, UNUSED_MAX,
-};
-use crate::record::{Micros, PayloadRef};
-
-use self::cursor::{RecordCursor, unescape};
+pub use self::calls::{CallRecord, IntentView, OutcomeView};
+pub(crate) use self::cursor::RecordCursor;
+use self::cursor::unescape;
 use self::newer::UnknownFieldState;
-use crate::limits::{CHECKS_MAX, GUARDRAILS_MAX, MARKS_MAX};
-
-pub use kind::RecordKind;
+pub(crate) use self::values::ReadFields;
+pub use self::values::{
+    ParsedDecision, ParsedPair, ParsedPayload, ParsedSealed, ParsedTriple, RecordList, RecordString,
+};
+use crate::commitment::{ARGUMENTS, PARAMS, REPLY};
+use crate::limits::RECORD_BYTES_MAX;
+pub use crate::record::RecordKind;
+use crate::record::{
+    Micros, ParsedAdmin, ParsedApproval, ParsedCensus, ParsedChecks, ParsedConfig,
+    ParsedConnection, ParsedDenyAuth, ParsedErase, ParsedGenesis, ParsedIntent, ParsedKey,
+    ParsedList, ParsedNode, ParsedOutcome, ParsedPolicy, ParsedPrune, ParsedRefusals, ParsedSeal,
+    PayloadRef,
+};
+use crate::unhex;
 
 /// A string of a record, still escaped. The encoding is canonical, so equal texts are equal bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,8 +110,10 @@ pub struct RecordView<'a> {
     pub mark_key: Option<RecordText<'a>>,
     /// `check_reason_commitment` and `check_reason` of an intent or an outcome.
     pub check_reason: Option<(RecordText<'a>, RecordText<'a>)>,
-    /// The raw `commitments` of an intent, or the raw `grants` of a census.
-    pairs: &'a str,
+    /// `commitments` of an intent.
+    commitments: RecordList<'a, ParsedPair<'a>>,
+    /// `grants` of a census.
+    counted: RecordList<'a, (RecordString<'a>, u64)>,
     /// The configuration under which an intent or a list was decided.
     pub under: Option<DecisionContextView<'a>>,
     /// The fields of an `admin` record.
@@ -228,85 +237,29 @@ impl fmt::Display for RecordError {
 
 impl core::error::Error for RecordError {}
 
+impl RecordKind {
+    /// Whether a record is of this kind. Checks only its prefix, so the log must be known to be
+    /// valid.
+    #[must_use]
+    pub fn is_of(self, record: &[u8]) -> bool {
+        let rest = record.strip_prefix(b"{\"v\":");
+        let rest = rest.and_then(<[u8]>::split_first);
+        let rest = rest.and_then(|(_version, rest)| rest.strip_prefix(b",\"k\":\""));
+        let rest = rest.and_then(|rest| rest.strip_prefix(self.name().as_bytes()));
+        rest.is_some_and(|rest| rest.starts_with(b"\""))
+    }
+}
+
 impl<'a> RecordView<'a> {
     /// Reads one record.
     pub fn parse(record: &'a [u8]) -> Result<Self, RecordError> {
-        if record.len() > RECORD_BYTES_MAX {
-            return Err(RecordError::Syntax);
-        }
-        let text = core::str::from_utf8(record).map_err(|_| RecordError::Syntax)?;
-        let mut c = RecordCursor::new(text);
-        let kind = kind(&mut c)?;
-        let mut view = Self::common(text, kind, &mut c)?;
-        match kind {
-            RecordKind::Access => access(&mut c)?,
-            RecordKind::Admin => admin(&mut c, &mut view)?,
-            RecordKind::Approval => approval(&mut c, &mut view)?,
-            RecordKind::Baseline => baseline(&mut c)?,
-            RecordKind::Census => census(&mut c, &mut view)?,
-            RecordKind::Clock => clock(&mut c)?,
-            RecordKind::Config => config(&mut c, &mut view)?,
-            RecordKind::Connection => connection(&mut c, &mut view)?,
-            RecordKind::DenyAuth => deny_auth(&mut c, &mut view)?,
-            RecordKind::Erase => erase(&mut c, &mut view)?,
-            RecordKind::Genesis => genesis(&mut c, &mut view)?,
-            RecordKind::Intent => intent(&mut c, &mut view)?,
-            RecordKind::Key => key(&mut c, &mut view)?,
-            RecordKind::List => list(&mut c, &mut view)?,
-            RecordKind::Manifest => manifest(&mut c)?,
-            RecordKind::Newer => newer(&mut c, &mut view)?,
-            RecordKind::Node => node(&mut c, &mut view)?,
-            RecordKind::Outcome => outcome(&mut c, &mut view)?,
-            RecordKind::Prune => prune(&mut c, &mut view)?,
-            RecordKind::Refused => refused(&mut c, &mut view)?,
-            RecordKind::Seal => seal(&mut c, &mut view)?,
-            RecordKind::Software => software(&mut c)?,
-            RecordKind::State => state(&mut c)?,
-            RecordKind::Text => text_part(&mut c)?,
-        }
-        c.pass_over();
-        view.newer = c.newer.map_or(0, |newer| newer.passed);
-        if c.rest == "}" { Ok(view) } else { Err(RecordError::Trailing { at: c.at() }) }
-    }
-
-    /// An intent's commitment to the value at this path.
-    #[must_use]
-    pub fn commitment_to(&self, path: &str) -> Option<RecordText<'a>> {
-        let mut commitments = self.list("commitments", pair);
-        commitments.find(|(found, _)| *found == *path).map(|found| found.1)
-    }
-
-    /// The grants of a census, each with the `gs` that the census states for its newest record.
-    pub fn counted(&self) -> impl Iterator<Item = (RecordText<'a>, u64)> {
-        self.list("grants", counted)
-    }
-
-    /// The items of the list in `pairs`; empty unless that list is called `name`.
-    fn list<T>(
-        &self,
-        name: &str,
-        item: fn(&mut RecordCursor<'a>) -> Option<T>,
-    ) -> impl Iterator<Item = T> {
-        let mut c = RecordCursor::new(self.pairs);
-        let mut goes_on = c.key(name) && c.literal("[");
-        core::iter::from_fn(move || {
-            let found = if goes_on { item(&mut c) } else { None };
-            goes_on = c.literal(",");
-            found
-        })
-    }
-
-    fn common(
-        text: &'a str,
-        kind: RecordKind,
-        c: &mut RecordCursor<'a>,
-    ) -> Result<Self, RecordError> {
-        Ok(Self {
-            text,
+        let (kind, mut cursor) = begin(record)?;
+        let mut view = Self {
+            text: cursor.text,
             kind,
-            call: c.optional("call")?,
-            t: Micros(c.integer("t")?),
-            node: c.small("node")?,
+            call: cursor.optional("call", RecordCursor::value_text)?,
+            t: cursor.time("t")?,
+            node: cursor.small("node")?,
             gs: None,
             grant: None,
             verdict: None,
@@ -320,7 +273,8 @@ impl<'a> RecordView<'a> {
             claims: None,
             mark_key: None,
             check_reason: None,
-            pairs: "",
+            commitments: RecordList::default(),
+            counted: RecordList::default(),
             under: None,
             change: None,
             pruned: None,
@@ -330,8 +284,180 @@ impl<'a> RecordView<'a> {
             key: None,
             seal: None,
             newer: 0,
-        })
+        };
+        view.read_fields(&mut cursor)?;
+        view.newer = finish(cursor)?;
+        Ok(view)
     }
+
+    /// An intent's commitment to the value at this path.
+    #[must_use]
+    pub fn commitment_to(&self, path: &str) -> Option<RecordText<'a>> {
+        Some(self.commitments.iter().find(|(found, _)| **found == *path)?.1.raw)
+    }
+
+    /// The path and the commitment of the value that this record's payload holds, or would hold.
+    #[must_use]
+    pub fn payload_commitment(&self) -> Option<(&'static str, [u8; 32])> {
+        let of_intent = |path| Some((path, self.commitment_to(path)?));
+        let (path, commitment) = match self.reply_commitment {
+            Some(commitment) => (REPLY, commitment),
+            None => of_intent(ARGUMENTS).or_else(|| of_intent(PARAMS))?,
+        };
+        Some((path, unhex(commitment.raw())?))
+    }
+
+    /// The grants of a census, each with the `gs` that the census states for its newest record.
+    pub fn counted(&self) -> impl Iterator<Item = (RecordText<'a>, u64)> {
+        self.counted.iter().map(|(grant, gs)| (grant.raw, gs))
+    }
+
+    /// Checks the fields of the record's kind, and keeps those that verification needs.
+    fn read_fields(&mut self, cursor: &mut RecordCursor<'a>) -> Result<(), RecordError> {
+        match self.kind {
+            RecordKind::Admin => {
+                let ParsedAdmin { action, target, revision, .. } = ParsedAdmin::read(cursor)?;
+                self.change = Some(ChangeView { action: action.raw, target: target.raw, revision });
+            }
+            RecordKind::Approval => self.grant = Some(ParsedApproval::read(cursor)?.grant.raw),
+            RecordKind::Census => self.counted = ParsedCensus::read(cursor)?.grants,
+            RecordKind::Config => self.epoch = Some(ParsedConfig::read(cursor)?.epoch),
+            RecordKind::Connection => self.grant = raw(ParsedConnection::read(cursor)?.grant),
+            RecordKind::DenyAuth => self.grant = raw(ParsedDenyAuth::read(cursor)?.grant),
+            RecordKind::Erase => self.grant = Some(ParsedErase::read(cursor)?.grant.raw),
+            RecordKind::Genesis => {
+                let ParsedGenesis { origin, log_key, prior, .. } = ParsedGenesis::read(cursor)?;
+                self.genesis = Some(GenesisView {
+                    origin: origin.raw,
+                    log_key: log_key.raw,
+                    prior: raw(prior),
+                });
+            }
+            RecordKind::Intent => self.keep_intent(ParsedIntent::read(cursor)?),
+            RecordKind::Key => {
+                let key = ParsedKey::read(cursor)?;
+                self.epoch = Some(key.epoch);
+                self.key = Some(KeyView {
+                    former: key.former.raw,
+                    log_key: key.log_key.raw,
+                    signatures: raw(key.signatures),
+                });
+            }
+            RecordKind::List => {
+                let list = ParsedList::read(cursor)?;
+                self.gs = Some(list.gs);
+                self.grant = Some(list.grant.raw);
+                let policy = list.policy.as_ref().map(PolicyView::of);
+                self.under =
+                    Some(DecisionContextView { server: list.server.raw, policy, revisions: None });
+            }
+            RecordKind::Newer => {
+                self.gs = cursor.optional("gs", RecordCursor::value_integer)?;
+                self.grant = cursor.optional("grant", RecordCursor::value_text)?;
+            }
+            RecordKind::Node => {
+                let node = ParsedNode::read(cursor)?;
+                self.term = node.term;
+                self.epoch = node.epoch;
+            }
+            RecordKind::Outcome => self.keep_outcome(ParsedOutcome::read(cursor)?),
+            RecordKind::Prune => self.pruned = Some(ParsedPrune::read(cursor)?.before),
+            RecordKind::Refused => {
+                let refusals = ParsedRefusals::read(cursor)?;
+                self.gs = Some(refusals.gs);
+                self.grant = Some(refusals.grant.raw);
+            }
+            RecordKind::Seal => {
+                let ParsedSeal {
+                    chain, index, frame, term, log_index, config_epoch, previous, ..
+                } = ParsedSeal::read(cursor)?;
+                let previous = raw(previous);
+                self.seal = Some(SealView {
+                    chain: chain.raw,
+                    index,
+                    frame,
+                    term,
+                    log_index,
+                    config_epoch,
+                    previous,
+                });
+            }
+            RecordKind::Access
+            | RecordKind::Baseline
+            | RecordKind::Clock
+            | RecordKind::Manifest
+            | RecordKind::Software
+            | RecordKind::State
+            | RecordKind::Text => self.kind.check_fields(cursor)?,
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn keep_intent(&mut self, intent: ParsedIntent<'a>) {
+        self.gs = Some(intent.gs);
+        self.grant = Some(intent.grant.raw);
+        self.verdict = Some(match intent.verdict {
+            ParsedDecision::Allow => IntentDecision::Allow,
+            ParsedDecision::Deny(_) => IntentDecision::Deny,
+        });
+        self.under = Some(DecisionContextView {
+            server: intent.server.raw,
+            policy: intent.policy.as_ref().map(PolicyView::of),
+            revisions: Some((intent.grant_revision, intent.server_revision)),
+        });
+        self.commitments = intent.commitments;
+        self.claims_commitment = intent.context.inputs.claims.commitment;
+        self.claims = intent.context.inputs.claims.ciphertext;
+        self.mark_key = raw(intent.context.mark_key);
+        self.keep_ciphertexts(intent.payload, &intent.context.checks);
+    }
+
+    #[inline]
+    fn keep_outcome(&mut self, outcome: ParsedOutcome<'a>) {
+        self.gs = Some(outcome.gs);
+        self.grant = Some(outcome.grant.raw);
+        self.status = Some(outcome.status.raw);
+        self.late = outcome.late;
+        self.reply_commitment = raw(outcome.result_commitment);
+        self.delivered_commitment = raw(outcome.inspection.delivered_commitment);
+        self.keep_ciphertexts(outcome.payload, &outcome.checks);
+    }
+
+    fn keep_ciphertexts(&mut self, payload: ParsedPayload<'a>, checks: &ParsedChecks<'a>) {
+        self.payload = payload.stored;
+        self.payload_missing = raw(payload.missing);
+        self.check_reason = checks.reason.commitment.zip(checks.reason.ciphertext);
+    }
+}
+
+impl<'a> PolicyView<'a> {
+    const fn of(policy: &ParsedPolicy<'a>) -> Self {
+        Self { name: policy.name.raw, revision: policy.revision, digest: policy.digest.raw }
+    }
+}
+
+fn raw(text: Option<RecordString<'_>>) -> Option<RecordText<'_>> {
+    text.map(|text| text.raw)
+}
+
+/// Reads a record's version and kind.
+fn begin(record: &[u8]) -> Result<(RecordKind, RecordCursor<'_>), RecordError> {
+    if record.len() > RECORD_BYTES_MAX {
+        return Err(RecordError::Syntax);
+    }
+    let text = core::str::from_utf8(record).map_err(|_| RecordError::Syntax)?;
+    let mut cursor = RecordCursor::new(text);
+    Ok((kind(&mut cursor)?, cursor))
+}
+
+/// Reads the end of a record, and returns the number of unknown fields that it had.
+fn finish(mut cursor: RecordCursor<'_>) -> Result<u32, RecordError> {
+    cursor.pass_over();
+    if cursor.rest != "}" {
+        return Err(RecordError::Trailing { at: cursor.at() });
+    }
+    Ok(cursor.newer.map_or(0, |newer| newer.passed))
 }
 
 fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
@@ -354,448 +480,4 @@ fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
     let kind = kind.unwrap_or(RecordKind::Newer);
     c.newer = Some(UnknownFieldState::of(kind));
     Ok(kind)
-}
-
-/// Reads a record of an unknown kind: only its optional `gs` and `grant`.
-fn newer<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    if c.key("gs") {
-        view.gs = Some(c.expect("gs", RecordCursor::value_integer)?);
-    }
-    view.grant = c.optional("grant")?;
-    Ok(())
-}
-
-fn access(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("actor")?;
-    c.text("action")?;
-    c.optional("query")?;
-    Ok(())
-}
-
-fn approval<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.grant = Some(c.text("grant")?);
-    c.text("request")?;
-    c.text("person")?;
-    c.text("decision")?;
-    c.optional("reason")?;
-    c.text("call_digest")?;
-    c.text("policy_digest")?;
-    c.optional("tool_definition")?;
-    Ok(())
-}
-
-fn census<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    c.pass_over();
-    let before = c.rest;
-    c.array("grants", CENSUS_MAX, |c| counted(c).map(|_| ()))?;
-    view.pairs = c.since(before);
-    c.more("grants_more")?;
-    if c.newer.is_some() {
-        c.array("unused", UNUSED_MAX, |c| c.value_text().map(|_| ()))?;
-    }
-    Ok(())
-}
-
-/// A name with a number: a grant and the `gs` of its newest record, a credential and its version.
-fn counted<'a>(c: &mut RecordCursor<'a>) -> Option<(RecordText<'a>, u64)> {
-    c.token("[")?;
-    let grant = c.value_text()?;
-    c.token(",")?;
-    let gs = c.value_integer()?;
-    c.token("]")?;
-    Some((grant, gs))
-}
-
-fn erase<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    c.text("actor")?;
-    view.grant = Some(c.text("grant")?);
-    c.integer("day")?;
-    Ok(())
-}
-
-fn manifest(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("server")?;
-    c.text("server_name")?;
-    c.small("tools")?;
-    c.optional("before")?;
-    c.text("after")?;
-    if c.newer.is_some() {
-        c.optional("tool")?;
-        c.optional("state")?;
-        c.array("findings", FINDS_MAX, |c| c.value_text().map(|_| ()))?;
-    }
-    Ok(())
-}
-
-fn admin<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    c.text("actor")?;
-    let action = c.text("action")?;
-    let target = c.text("target")?;
-    c.text("name")?;
-    view.change = Some(ChangeView { action, target, revision: c.integer("revision")? });
-    c.optional("before")?;
-    c.optional("after")?;
-    if c.newer.is_some() {
-        c.array("fields", FIELDS_MAX, |c| {
-            ["[", ",", ","]
-                .iter()
-                .try_for_each(|mark| c.token(mark).and_then(|()| c.value_text()).map(|_| ()))?;
-            c.token("]")
-        })?;
-    }
-    Ok(())
-}
-
-fn baseline(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("object")?;
-    c.text("target")?;
-    c.text("name")?;
-    c.integer("revision")?;
-    pairs(c, "fields", FIELDS_MAX)
-}
-
-fn text_part(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("of")?;
-    c.text("digest")?;
-    c.small("part")?;
-    c.small("parts")?;
-    c.text("chunk")?;
-    Ok(())
-}
-
-fn clock(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.integer("stamp")?;
-    c.boolean("accepted")?;
-    Ok(())
-}
-
-fn config(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
-    view.epoch = Some(c.small("epoch")?);
-    members(c, |c| {
-        c.value_text()?;
-        c.token(",")?;
-        c.value_text().map(|_| ())
-    })
-}
-
-fn connection<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.grant = c.optional("grant")?;
-    c.optional("label")?;
-    c.optional("owner")?;
-    c.text("server")?;
-    c.optional("server_name")?;
-    c.optional("host")?;
-    if c.key("port") {
-        c.expect("port", |c| u32::try_from(c.value_integer()?).ok())?;
-    }
-    c.text("decision")?;
-    c.text("reason")?;
-    c.integer("count")?;
-    Ok(())
-}
-
-fn deny_auth<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    c.text("source")?;
-    c.text("reason")?;
-    view.grant = c.optional("grant")?;
-    c.integer("count")?;
-    if c.newer.is_some() {
-        c.optional("issuer")?;
-        c.optional("subject")?;
-    }
-    Ok(())
-}
-
-fn genesis<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    let origin = c.text("origin")?;
-    let log_key = c.text("log_key")?;
-    members(c, |c| c.value_text().map(|_| ()))?;
-    c.text("software")?;
-    let prior = c.optional("prior")?;
-    view.genesis = Some(GenesisView { origin, log_key, prior });
-    Ok(())
-}
-
-fn key<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.epoch = Some(c.small("epoch")?);
-    c.text("actor")?;
-    view.key = Some(KeyView {
-        former: c.text("former")?,
-        log_key: c.text("log_key")?,
-        signatures: match c.newer {
-            Some(_) => c.optional("signatures")?,
-            None => None,
-        },
-    });
-    Ok(())
-}
-
-fn intent<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.gs = Some(c.integer("gs")?);
-    view.grant = Some(c.text("grant")?);
-    c.text("label")?;
-    c.optional("owner")?;
-    c.text("client")?;
-    c.optional("session")?;
-    let server = c.text("server")?;
-    c.text("server_name")?;
-    c.text("method")?;
-    c.optional("tool")?;
-    c.optional("tool_definition")?;
-    view.verdict = Some(verdict(c)?);
-    view.under = Some(DecisionContextView {
-        server,
-        policy: policy(c)?,
-        revisions: Some((c.integer("grant_revision")?, c.integer("server_revision")?)),
-    });
-    reservations(c, "reservations", "reservations_more")?;
-    c.array("argument_keys", ARGUMENTS_MAX, |c| c.value_text().map(|_| ()))?;
-    c.more("argument_keys_more")?;
-    c.pass_over();
-    let before = c.rest;
-    pairs(c, "commitments", ARGUMENTS_MAX)?;
-    view.pairs = c.since(before);
-    c.more("commitments_more")?;
-    pairs(c, "clear", CLEAR_MAX)?;
-    c.more("clear_more")?;
-    c.optional("traceparent")?;
-    c.optional("rpc_id")?;
-    if c.newer.is_some() {
-        c.optional("from")?;
-        c.optional("resumes")?;
-        c.optional("sign_in")?;
-        c.optional("request")?;
-        payload::read(c, view)?;
-        c.optional("shadow")?;
-        c.optional("shadow_rule")?;
-        c.optional("sender")?;
-        c.optional("certificate")?;
-        c.optional("dpop_key")?;
-        c.optional("receipt_key")?;
-        c.optional("conversation")?;
-        c.optional("tool_call_id")?;
-        c.optional("task_of")?;
-        c.optional("reported")?;
-        c.optional("stage")?;
-        c.more("unreported")?;
-        c.optional("prompt")?;
-        c.optional("groups")?;
-        c.optional("local_time")?;
-        view.claims_commitment = c.optional("claims_commitment")?;
-        view.claims = c.optional("claims")?;
-        c.optional("issuer")?;
-        c.optional("subject")?;
-        c.optional("policy_team")?;
-        pairs(c, "guardrails", GUARDRAILS_MAX)?;
-        c.optional("shadow_of")?;
-        view.mark_key = c.optional("mark_key")?;
-        c.array("marks", MARKS_MAX, |c| counted(c).map(|_| ()))?;
-        checks(c, view)?;
-    }
-    Ok(())
-}
-
-fn checks<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    pairs(c, "checks", CHECKS_MAX)?;
-    view.check_reason = c.optional("check_reason_commitment")?.zip(c.optional("check_reason")?);
-    Ok(())
-}
-
-/// Reads a list of string pairs.
-fn pairs(c: &mut RecordCursor<'_>, name: &'static str, limit: usize) -> Result<(), RecordError> {
-    c.array(name, limit, |c| pair(c).map(|_| ()))
-}
-
-fn pair<'a>(c: &mut RecordCursor<'a>) -> Option<(RecordText<'a>, RecordText<'a>)> {
-    c.token("[")?;
-    let path = c.value_text()?;
-    c.token(",")?;
-    let value = c.value_text()?;
-    c.token("]")?;
-    Some((path, value))
-}
-
-fn verdict(c: &mut RecordCursor<'_>) -> Result<IntentDecision, RecordError> {
-    let before = c.at();
-    match c.text("verdict")?.raw() {
-        "allow" => Ok(IntentDecision::Allow),
-        "deny" => {
-            c.know("rule pointer reason message");
-            c.text("rule")?;
-            c.optional("pointer")?;
-            c.optional("reason")?;
-            c.optional("message")?;
-            Ok(IntentDecision::Deny)
-        }
-        _ => Err(RecordError::Field { name: "verdict", at: before }),
-    }
-}
-
-fn list<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.gs = Some(c.integer("gs")?);
-    view.grant = Some(c.text("grant")?);
-    let server = c.text("server")?;
-    c.small("offered")?;
-    c.small("shown")?;
-    c.text("offered_hash")?;
-    c.text("shown_hash")?;
-    view.under = Some(DecisionContextView { server, policy: policy(c)?, revisions: None });
-    if c.newer.is_some() {
-        c.optional("issuer")?;
-        c.optional("subject")?;
-    }
-    Ok(())
-}
-
-fn node(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
-    match c.text("event")?.raw() {
-        "lead" => {
-            c.know("term");
-            view.term = Some(c.integer("term")?);
-        }
-        "recovered" => {
-            c.know("boot epoch");
-            c.text("boot")?;
-            view.epoch = Some(c.small("epoch")?);
-        }
-        "refused" | "start" => {
-            c.know("boot software start");
-            c.text("boot")?;
-            c.text("software")?;
-            c.integer("start")?;
-        }
-        _ => {
-            c.know("boot software");
-            c.text("boot")?;
-            c.text("software")?;
-        }
-    }
-    Ok(())
-}
-
-fn outcome<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.gs = Some(c.integer("gs")?);
-    view.grant = Some(c.text("grant")?);
-    view.status = Some(c.text("status")?);
-    c.optional("cause")?;
-    c.integer("bytes")?;
-    c.integer("duration_us")?;
-    reservations(c, "refunds", "refunds_more")?;
-    view.late = c.key("late");
-    if view.late {
-        c.expect("late", |c| c.token("true"))?;
-    }
-    view.reply_commitment = c.optional("result_commitment")?;
-    if c.newer.is_some() {
-        c.array("credentials", CREDENTIALS_MAX, |c| counted(c).map(|_| ()))?;
-        c.more("credentials_more")?;
-        c.optional("inspected")?;
-        c.array("finds", FINDS_MAX, |c| counted(c).map(|_| ()))?;
-        view.delivered_commitment = c.optional("delivered_commitment")?;
-        c.array("seen", FINDS_MAX, |c| counted(c).map(|_| ()))?;
-        payload::read(c, view)?;
-        checks(c, view)?;
-    }
-    Ok(())
-}
-
-fn prune(c: &mut RecordCursor<'_>, view: &mut RecordView<'_>) -> Result<(), RecordError> {
-    c.text("actor")?;
-    view.pruned = Some(c.integer("before")?);
-    c.text("objects")?;
-    Ok(())
-}
-
-fn refused<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.gs = Some(c.integer("gs")?);
-    view.grant = Some(c.text("grant")?);
-    c.text("reason")?;
-    c.integer("count")?;
-    if c.newer.is_some() {
-        c.optional("tool")?;
-        c.optional("rule")?;
-    }
-    Ok(())
-}
-
-fn seal<'a>(c: &mut RecordCursor<'a>, view: &mut RecordView<'a>) -> Result<(), RecordError> {
-    view.seal = Some(SealView {
-        chain: c.text("chain")?,
-        index: c.integer("index")?,
-        frame: c.integer("frame")?,
-        term: c.integer("term")?,
-        log_index: c.integer("log_index")?,
-        config_epoch: c.small("config_epoch")?,
-        previous: c.optional("previous")?,
-    });
-    c.optional("beacon")?;
-    Ok(())
-}
-
-fn software(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("server")?;
-    c.text("server_name")?;
-    c.text("change")?;
-    c.optional("reported_name")?;
-    c.optional("reported_version")?;
-    c.optional("ecosystem")?;
-    c.optional("package")?;
-    c.optional("package_version")?;
-    c.optional("sha256")?;
-    c.optional("previous")?;
-    c.more("skipped")
-}
-
-fn state(c: &mut RecordCursor<'_>) -> Result<(), RecordError> {
-    c.text("digest")?;
-    Ok(())
-}
-
-fn policy<'a>(c: &mut RecordCursor<'a>) -> Result<Option<PolicyView<'a>>, RecordError> {
-    if !c.key("policy") {
-        return Ok(None);
-    }
-    let policy = c.expect("policy", |c| {
-        c.inside("name revision digest", |c| {
-            c.token("{\"name\":")?;
-            Some(PolicyView {
-                name: c.value_text()?,
-                revision: c.integer("revision").ok()?,
-                digest: c.text("digest").ok()?,
-            })
-        })
-    });
-    policy.map(Some)
-}
-
-fn members(
-    c: &mut RecordCursor<'_>,
-    texts: fn(&mut RecordCursor<'_>) -> Option<()>,
-) -> Result<(), RecordError> {
-    c.array("members", MEMBERS_MAX, |c| {
-        c.token("[")?;
-        u32::try_from(c.value_integer()?).ok()?;
-        c.token(",")?;
-        texts(c)?;
-        c.token("]")
-    })?;
-    c.more("members_more")
-}
-
-fn reservations(
-    c: &mut RecordCursor<'_>,
-    name: &'static str,
-    more: &'static str,
-) -> Result<(), RecordError> {
-    c.array(name, RESERVATIONS_MAX, |c| {
-        c.inside("counter window scope window_start amount", |c| {
-            c.token("{\"counter\":")?;
-            c.value_text()?;
-            c.text("window").ok()?;
-            c.text("scope").ok()?;
-            c.integer("window_start").ok()?;
-            c.integer("amount").ok().map(|_| ())
-        })
-    })?;
-    c.more(more)
 }

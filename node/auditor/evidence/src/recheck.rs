@@ -225,8 +225,8 @@ impl<'s> CallPayloads<'s> {
         outcome: &CheckedOutcome<'_>,
     ) -> Result<Option<String>, PackageError> {
         let line = match self {
-            Self::Backup(source) if outcome.payload.is_some() => source.read(index, record),
-            Self::Export(reader) if outcome.payload.is_some() => reader.result_of(index)?,
+            Self::Backup(source) if outcome.payload.stored.is_some() => source.read(index, record),
+            Self::Export(reader) if outcome.payload.stored.is_some() => reader.result_of(index)?,
             Self::Backup(_) | Self::Export(_) | Self::Missing => None,
         };
         Ok(line.filter(|line| line.path == REPLY).and_then(|line| {

@@ -24,7 +24,7 @@ use self::matcher::RowMatcher;
 pub use self::options::ReconcileOptions;
 pub use self::rows::LedgerRows;
 use crate::recheck::chain::{ChainedLog, test_logs};
-use crate::recheck::records::parse;
+use crate::recheck::records::{CheckedIntent, CheckedOutcome};
 use crate::recheck::{CallPayloads, LogToTest, Population, RecheckError, TellEvent};
 
 /// Verifies a chain of logs, and then matches its calls with the rows.
@@ -44,10 +44,10 @@ pub fn reconcile<'a>(
             let mut records = SignedRecords::open(&folder, &verification)?;
             while let Some((index, record)) = records.next_borrowed()? {
                 if RecordKind::Intent.is_of(record) {
-                    let intent = parse(index, record)?;
+                    let intent = CheckedIntent::parse(index, record)?;
                     matcher.intent(index, &intent, || payloads.of(index, record))?;
                 } else if RecordKind::Outcome.is_of(record) {
-                    let outcome = parse(index, record)?;
+                    let outcome = CheckedOutcome::parse(index, record)?;
                     let result = needs_results.then(|| payloads.result_of(index, record, &outcome));
                     matcher.outcome(&outcome, result.transpose()?.flatten().as_deref());
                 }

@@ -107,7 +107,7 @@ pub fn run(
         "file",
         &args.rows,
         |bytes| decode(bytes, encoding),
-        |text| LedgerRows::read(text, &options),
+        |text| LedgerRows::read(&text, &options),
     )?;
     let run = PaperRun { evidence: &args.evidence, files, population, output };
     args.paper.run(run, logs, |logs, population, tell| reconcile(logs, rows, population, tell))

@@ -15,7 +15,6 @@ use clap::{Args, ValueEnum};
 use crate::evidence::{failure_of, identities};
 use crate::failure::{CommandFailure, Exit};
 use crate::folder::LogChoiceArgs;
-use crate::folder::OpenedLog;
 use crate::out::{self, note, warn};
 use crate::progress;
 use crate::trust::TrustArgs;

@@ -58,7 +58,7 @@ pub fn run(dir: &Path, args: &VerificationArgs, output: Output) -> Result<Exit, 
         jobs: args.jobs,
         from: args.from,
         to: args.to,
-        seen: args.seen,
+        seen: args.seen.clone(),
         ..args.trust.options()
     };
     let strictness = if args.strict { Strictness::Strict } else { Strictness::Lenient };

@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 
 use smol_str::SmolStr;
 
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{IntentRecord, RecordedDecision, Reservation, ShadowDecision};
 use tollbook_audit::{self as audit, Record, hex};
 
@@ -419,12 +420,12 @@ impl State {
                 }
                 EvaluatedElement::Deny(ruling) => ruling,
             };
-            let verdict = RecordedDecision::Deny {
+            let verdict = RecordedDecision::Deny(RecordedDenial {
                 rule: &ruling.rule,
                 pointer: ruling.pointer.as_deref(),
                 reason: ruling.reason,
                 message: ruling.message.as_deref(),
-            };
+            });
             let verdict = (verdict, ruling.request.as_ref().map(|request| &*request.id));
             // An approver may need the arguments, so they count like those of a call that runs.
             if ruling.request.is_some() {
@@ -518,7 +519,8 @@ impl State {
             server_revision: intent.server_revision,
             reservations: &reservations(held),
             argument_keys: &keys,
-            argument_keys_more: element.argument_keys_more.saturating_add(unnamed),
+            argument_keys_more: element.argument_keys_more.saturating_add(unnamed).into(),
+            commitments_more: 0,
             commitments: &commitments,
             clear: &clear_values(&asked.clear, element.call),
             traceparent: element.traceparent.as_deref(),

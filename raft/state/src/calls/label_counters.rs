@@ -190,7 +190,8 @@ impl LabelCounterTable {
 
 impl State {
     /// The bytes that a user has received under one label, as of the replicated time.
-    pub(crate) fn label_total(&self, account: &Account, label: &str) -> u64 {
+    #[must_use]
+    pub fn label_total(&self, account: &Account, label: &str) -> u64 {
         let packed = self.labels.sums.get(account);
         packed.map_or(0, |packed| in_place::total(packed, label, hour_of(self.now())))
     }

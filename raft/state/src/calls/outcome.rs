@@ -240,10 +240,10 @@ impl State {
                 finds: &finds,
                 delivered_commitment: delivered.as_deref(),
                 seen: &seen,
-                checks: audit::record::RecordedChecks {
-                    decisions: &decisions,
-                    reason: ending.checks.and_then(CheckReport::recorded_reason),
-                },
+            },
+            checks: audit::record::RecordedChecks {
+                decisions: &decisions,
+                reason: ending.checks.and_then(CheckReport::recorded_reason),
             },
             payload,
         });

@@ -7,21 +7,24 @@ use super::newer::UnknownFieldState;
 use super::{RecordError, RecordText};
 
 /// Reads a record from its beginning to its end.
-pub(super) struct RecordCursor<'a> {
+pub(crate) struct RecordCursor<'a> {
     pub(super) rest: &'a str,
-    length: usize,
+    /// The whole record.
+    pub(super) text: &'a str,
+    /// What precedes the next key: a comma, or the brace that opens an object.
+    pub(super) separator: u8,
     /// The state for skipping unknown fields; set from record version 2 on.
-    pub(super) newer: Option<UnknownFieldState>,
+    pub(crate) newer: Option<UnknownFieldState>,
 }
 
 /// Methods that take a name are inlined, so that names are compared as constants.
 impl<'a> RecordCursor<'a> {
-    pub(super) const fn new(text: &'a str) -> Self {
-        Self { rest: text, length: text.len(), newer: None }
+    pub(crate) const fn new(text: &'a str) -> Self {
+        Self { rest: text, text, separator: b',', newer: None }
     }
 
     pub(super) const fn at(&self) -> usize {
-        self.length - self.rest.len()
+        self.text.len() - self.rest.len()
     }
 
     /// The text consumed since `rest` was `before`.
@@ -55,10 +58,16 @@ impl<'a> RecordCursor<'a> {
 
     #[inline(always)]
     fn is_next(&mut self, name: &str) -> bool {
-        let rest = self.rest.strip_prefix(",\"").and_then(|rest| rest.strip_prefix(name));
-        let rest = rest.and_then(|rest| rest.strip_prefix("\":"));
-        self.rest = rest.unwrap_or(self.rest);
-        rest.is_some()
+        if self.rest.as_bytes().first() != Some(&self.separator) {
+            return false;
+        }
+        let rest = self.rest.get(1..).and_then(|rest| rest.strip_prefix('"')?.strip_prefix(name));
+        let Some(rest) = rest.and_then(|rest| rest.strip_prefix("\":")) else {
+            return false;
+        };
+        self.rest = rest;
+        self.separator = b',';
+        true
     }
 
     #[inline(always)]
@@ -81,66 +90,17 @@ impl<'a> RecordCursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn text(&mut self, name: &'static str) -> Result<RecordText<'a>, RecordError> {
+    pub(super) fn optional<T>(
+        &mut self,
+        name: &'static str,
+        value: impl FnOnce(&mut Self) -> Option<T>,
+    ) -> Result<Option<T>, RecordError> {
+        if self.key(name) { self.expect(name, value).map(Some) } else { Ok(None) }
+    }
+
+    #[inline(always)]
+    pub(crate) fn raw_text(&mut self, name: &'static str) -> Result<RecordText<'a>, RecordError> {
         self.field(name, Self::value_text)
-    }
-
-    #[inline(always)]
-    pub(super) fn optional(
-        &mut self,
-        name: &'static str,
-    ) -> Result<Option<RecordText<'a>>, RecordError> {
-        if self.key(name) { self.expect(name, Self::value_text).map(Some) } else { Ok(None) }
-    }
-
-    #[inline(always)]
-    pub(super) fn integer(&mut self, name: &'static str) -> Result<u64, RecordError> {
-        self.field(name, Self::value_integer)
-    }
-
-    #[inline(always)]
-    pub(super) fn small(&mut self, name: &'static str) -> Result<u32, RecordError> {
-        self.field(name, |c| u32::try_from(c.value_integer()?).ok())
-    }
-
-    pub(super) fn boolean(&mut self, name: &'static str) -> Result<bool, RecordError> {
-        self.field(name, |c| {
-            let value = c.literal("true");
-            (value || c.literal("false")).then_some(value)
-        })
-    }
-
-    /// Reads an optional count, which must not be zero.
-    #[inline(always)]
-    pub(super) fn more(&mut self, name: &'static str) -> Result<(), RecordError> {
-        if !self.key(name) {
-            return Ok(());
-        }
-        self.expect(name, |c| (c.value_integer()? > 0).then_some(()))
-    }
-
-    /// Reads an optional list, which must not be empty.
-    #[inline(always)]
-    pub(super) fn array(
-        &mut self,
-        name: &'static str,
-        limit: usize,
-        item: impl Fn(&mut Self) -> Option<()>,
-    ) -> Result<(), RecordError> {
-        if !self.key(name) {
-            return Ok(());
-        }
-        self.expect(name, |c| {
-            c.token("[")?;
-            for _ in 0..limit {
-                item(c)?;
-                if c.literal("]") {
-                    return Some(());
-                }
-                c.token(",")?;
-            }
-            None
-        })
     }
 
     /// Reads an integer: digits up to `INTEGER_MAX`, and a quoted string of digits above it.
@@ -162,6 +122,11 @@ impl<'a> RecordCursor<'a> {
     }
 
     pub(super) fn value_text(&mut self) -> Option<RecordText<'a>> {
+        self.scan_text().map(|(text, _)| text)
+    }
+
+    /// Reads a string, and tells whether it is certain to have no escapes.
+    pub(super) fn scan_text(&mut self) -> Option<(RecordText<'a>, bool)> {
         let rest = self.rest.strip_prefix('"')?;
         let plain = plain_prefix(rest.as_bytes());
         let end = if rest.as_bytes().get(plain) == Some(&b'"') {
@@ -171,7 +136,7 @@ impl<'a> RecordCursor<'a> {
         };
         let (raw, after) = rest.split_at_checked(end)?;
         self.rest = after.get(1..)?;
-        Some(RecordText(raw))
+        Some((RecordText(raw), end == plain))
     }
 }
 

@@ -11,15 +11,15 @@ const DIGITS_MAX: usize = 32;
 /// The most digits in an exponent, so that no JSON parser reads the number as infinite.
 const EXPONENT_DIGITS_MAX: usize = 2;
 
-/// The state for reading a record that may have unknown fields. Each list of names is one string,
-/// separated by spaces.
+/// Tells whether a key is known.
+type KnownFields = fn(&str) -> bool;
+
+/// The state for reading a record that may have unknown fields.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct UnknownFieldState {
-    /// The known names: of the current object, of the record's `verdict` or `event`, and of every
+pub(crate) struct UnknownFieldState {
+    /// The known keys: of the current object, of the record's `verdict` or `event`, and of every
     /// record.
-    known: [&'static str; 3],
-    /// The current object's names that are still expected. Most fields come in this order.
-    ahead: &'static str,
+    known: [KnownFields; 3],
     /// The remaining input length at which the next field was last found to be known.
     known_at: usize,
     /// The number of fields skipped.
@@ -28,76 +28,14 @@ pub(super) struct UnknownFieldState {
 
 impl UnknownFieldState {
     pub(super) fn of(kind: RecordKind) -> Self {
-        let names = MEMBERS.get(kind as usize).copied().unwrap_or_default();
-        Self { known: [names, "", COMMON], ahead: names, known_at: usize::MAX, passed: 0 }
-    }
-
-    fn knows(&mut self, name: &str) -> bool {
-        if let Some(ahead) = from(self.ahead, name) {
-            self.ahead = ahead;
-            return true;
-        }
-        self.known.iter().any(|names| from(names, name).is_some())
+        let is_common = |name: &str| matches!(name, "v" | "k" | "call" | "t" | "node");
+        Self { known: [kind.is_field(), |_| false, is_common], known_at: usize::MAX, passed: 0 }
     }
 }
-
-/// The suffix of `names` that starts at `name`, if it is among them.
-fn from<'n>(mut names: &'n str, name: &str) -> Option<&'n str> {
-    while !names.is_empty() {
-        // The names are too short for `split_once`, whose search takes long to set up.
-        let end = names.bytes().position(|byte| byte == b' ');
-        let (first, rest) = names.split_at(end.unwrap_or(names.len()));
-        if first == name {
-            return Some(names);
-        }
-        names = rest.strip_prefix(' ').unwrap_or(rest);
-    }
-    None
-}
-
-/// The fields of every record.
-const COMMON: &str = "v k call t node";
-
-/// The further fields of each kind, in the order of [`RecordKind`].
-const MEMBERS: [&str; 24] = [
-    "actor action query",
-    "actor action target name revision before after fields",
-    "grant request person decision reason call_digest policy_digest tool_definition",
-    "object target name revision fields",
-    "grants grants_more unused",
-    "stamp accepted",
-    "epoch members members_more",
-    "grant label owner server server_name host port decision reason count",
-    "source reason grant count issuer subject",
-    "actor grant day",
-    "origin log_key members members_more software prior",
-    "gs grant label owner client session server server_name method tool tool_definition \
-     verdict policy grant_revision server_revision reservations reservations_more \
-     argument_keys argument_keys_more commitments commitments_more clear clear_more \
-     traceparent rpc_id from resumes sign_in request payload payload_missing shadow shadow_rule \
-     sender certificate dpop_key receipt_key conversation tool_call_id task_of reported \
-     stage unreported prompt groups local_time claims_commitment claims issuer subject \
-     policy_team guardrails shadow_of mark_key marks checks check_reason_commitment check_reason",
-    "epoch actor former log_key signatures",
-    "gs grant server offered shown offered_hash shown_hash policy issuer subject",
-    "server server_name tools before after tool state findings",
-    "gs grant",
-    "event",
-    "gs grant status cause bytes duration_us refunds refunds_more late result_commitment \
-     credentials credentials_more inspected finds delivered_commitment seen payload \
-     payload_missing checks check_reason_commitment check_reason",
-    "actor before objects",
-    "gs grant reason count",
-    "chain index frame term log_index config_epoch previous beacon",
-    "server server_name change reported_name reported_version ecosystem package package_version \
-     sha256 previous skipped",
-    "digest",
-    "of digest part parts chunk",
-];
 
 impl<'a> RecordCursor<'a> {
     /// Adds the known fields that the record's `verdict` or `event` implies.
-    pub(super) fn know(&mut self, more: &'static str) {
+    pub(crate) fn add_known_fields(&mut self, more: KnownFields) {
         if let Some(newer) = &mut self.newer {
             let [names, _, common] = newer.known;
             newer.known = [names, more, common];
@@ -105,16 +43,19 @@ impl<'a> RecordCursor<'a> {
         }
     }
 
-    /// Reads a nested object up to its closing brace. `names` are its known fields.
-    pub(super) fn inside<T>(
+    /// Reads a nested object with its braces.
+    pub(super) fn value_object<T>(
         &mut self,
-        names: &'static str,
+        known: KnownFields,
         read: impl FnOnce(&mut Self) -> Option<T>,
     ) -> Option<T> {
+        if !self.rest.starts_with('{') {
+            return None;
+        }
+        self.separator = b'{';
         let around = self.newer;
         if let Some(newer) = &mut self.newer {
-            newer.known = [names, "", ""];
-            newer.ahead = names;
+            newer.known = [known, |_| false, |_| false];
         }
         let found = read(self)?;
         self.pass_over();
@@ -134,7 +75,7 @@ impl<'a> RecordCursor<'a> {
         let before = newer.passed;
         // Each optional field calls this at the same position, so `known_at` caches the result.
         while newer.known_at != self.rest.len() {
-            if let Some(rest) = self.behind_unknown(&mut newer) {
+            if let Some(rest) = self.behind_unknown(&newer) {
                 self.rest = rest;
                 newer.passed += 1;
             } else {
@@ -146,10 +87,10 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// The input after the next field, if that field is complete and unknown.
-    fn behind_unknown(&self, newer: &mut UnknownFieldState) -> Option<&'a str> {
+    fn behind_unknown(&self, newer: &UnknownFieldState) -> Option<&'a str> {
         let mut c = Self::new(self.rest.strip_prefix(',')?);
         let name = c.value_text()?;
-        if newer.knows(name.raw()) {
+        if newer.known.iter().any(|is_known| is_known(name.raw())) {
             return None;
         }
         c.token(":")?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tollbook_audit::frame::{FRAME_CONTEXT, HASH_BYTES, HEADER_BYTES};
 use tollbook_audit::note::{Checkpoint, LogKey};
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, ClockRecord, ConfigRecord, GenesisRecord, IntentRecord, KeyRecord, ListRecord,
     Member, NodeRecord, OutcomeRecord, RecordVersion, RecordedDecision as Decision, Reservation,
@@ -146,12 +147,12 @@ impl AuditLog {
     pub(crate) fn denied(&mut self, call: &str) {
         self.publish();
         self.gs += 1;
-        let deny = Decision::Deny {
+        let deny = Decision::Deny(RecordedDenial {
             rule: "/default",
             pointer: Some("/default"),
             reason: None,
             message: Some("no"),
-        };
+        });
         self.entry(&[(Some(call), Record::Intent(intent(self.gs, deny)))]);
     }
 
@@ -210,7 +211,7 @@ impl AuditLog {
         self.gs += 2;
         let mut ended =
             OutcomeRecord { gs: self.gs, late: false, refunds: &[], ..crate::records::OUTCOME };
-        (ended.grant, ended.inspection.checks.decisions) = (paid.grant, &[("dlp", "allow")][..]);
+        (ended.grant, ended.checks.decisions) = (paid.grant, &[("dlp", "allow")][..]);
         self.entry(&[(Some(&call_id(77)), Record::Intent(paid))]);
         self.entry(&[(Some(&call_id(77)), Record::Outcome(ended))]);
         self.checkpoint();
@@ -243,6 +244,7 @@ impl AuditLog {
         self.gs += 1;
         let outcome = OutcomeRecord {
             inspection: Default::default(),
+            checks: Default::default(),
             payload: None,
             gs: self.gs,
             grant: "Gr4nt0000001",
@@ -516,6 +518,7 @@ pub(crate) fn intent(gs: u64, verdict: Decision<'_>) -> IntentRecord<'_> {
         reservations: const { &[] as &[Reservation<'_>] },
         argument_keys: &[],
         argument_keys_more: 0,
+        commitments_more: 0,
         commitments: &[],
         clear: &[],
         traceparent: None,

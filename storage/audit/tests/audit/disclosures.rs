@@ -30,6 +30,7 @@ pub(crate) fn committed() -> (AuditLog, String) {
     let reply = to(REPLY, r#"{"ok":true}"#);
     let ended = OutcomeRecord {
         inspection: Default::default(),
+        checks: Default::default(),
         payload: None,
         gs: 2,
         grant: "Gr4nt0000001",

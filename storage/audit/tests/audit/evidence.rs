@@ -7,6 +7,7 @@ use std::process::Output;
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::{self, VerifyOptions};
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, DenyAuth, IntentRecord, PolicyRef, RecordedDecision as Decision, RefusedRecord,
 };
@@ -218,12 +219,12 @@ fn hostile() -> AuditLog {
     for (number, text) in (0..).zip(HOSTILE) {
         audit_log.entry(&[(None, admin("server_put", text)), (None, admin("policy_put", text))]);
         audit_log.gs += 1;
-        let deny = Decision::Deny {
+        let deny = Decision::Deny(RecordedDenial {
             rule: text,
             pointer: Some(text),
             reason: Some(text),
             message: Some(text),
-        };
+        });
         let policy = PolicyRef { name: text, revision: 1, digest: text };
         let of_call = IntentRecord {
             label: text,
@@ -341,12 +342,12 @@ fn a_distant_outcome_is_joined_with_its_call() {
     let keys = [text.get(..64).unwrap(); 64];
     for number in 10..2_000 {
         audit_log.gs += 1;
-        let deny = Decision::Deny {
+        let deny = Decision::Deny(RecordedDenial {
             rule: &text,
             pointer: Some(&text),
             reason: None,
             message: Some(&text),
-        };
+        });
         let of_call = IntentRecord { argument_keys: &keys, ..intent(audit_log.gs, deny) };
         audit_log.entry(&[(Some(&call_id(number)), Record::Intent(of_call))]);
     }

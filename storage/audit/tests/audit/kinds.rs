@@ -109,7 +109,6 @@ impl AuditLog {
             finds: &[("/tools/refund/results/0", 2)],
             delivered_commitment: Some("0d"),
             seen: &[("public", 17)],
-            ..ReplyInspection::default()
         };
         let outcome = OutcomeRecord { gs: self.next_gs(), late: false, inspection, ..OUTCOME };
         self.entry(&[

@@ -3,6 +3,7 @@
 use tollbook_audit::limits::RECORD_BYTES_MAX;
 use tollbook_audit::read::RecordView;
 use tollbook_audit::record::RecordedChecks;
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ConfigRecord, DenyAuth, GenesisRecord, IntentRecord,
     KeyRecord, ListRecord, Manifest, Member, NodeRecord, OutcomeRecord, PayloadRef, PolicyRef,
@@ -107,14 +108,19 @@ fn longest_lists(long: &str) -> [String; 5] {
         method: long,
         tool: some,
         tool_definition: some,
-        verdict: RecordedDecision::Deny { rule: long, pointer: some, reason: some, message: some },
+        verdict: RecordedDecision::Deny(RecordedDenial {
+            rule: long,
+            pointer: some,
+            reason: some,
+            message: some,
+        }),
         policy: Some(PolicyRef { name: long, revision: u64::MAX, digest: long }),
         grant_revision: u64::MAX,
         server_revision: u64::MAX,
         // A denied call reserves nothing.
         reservations: &[],
         argument_keys: &vec![long; 1_000],
-        argument_keys_more: u32::MAX,
+        argument_keys_more: u32::MAX.into(),
         commitments: &vec![(long, long); 1_000],
         clear: &vec![(long, long); 1_000],
         traceparent: some,
@@ -128,6 +134,7 @@ fn longest_lists(long: &str) -> [String; 5] {
     });
     let outcome = Record::Outcome(OutcomeRecord {
         inspection: Default::default(),
+        checks: Default::default(),
         payload: None,
         gs: u64::MAX,
         grant: long,

@@ -47,7 +47,8 @@ proptest! {
             window_start: Micros(bytes), amount: gs,
         };
         let refunds = vec![refund; count];
-        let record = Record::Outcome(OutcomeRecord { inspection: Default::default(), payload: None,
+        let record = Record::Outcome(OutcomeRecord {
+            inspection: Default::default(), checks: Default::default(), payload: None,
             gs, grant: &grant, status: &status, cause: cause.as_deref(), bytes,
             duration_us: gs, refunds: &refunds, late, result_commitment: None, credentials: &[],
         });

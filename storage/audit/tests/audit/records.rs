@@ -3,6 +3,7 @@
 
 use tollbook_audit::limits::{INTEGER_MAX, RECORD_BYTES_MAX};
 use tollbook_audit::read::{IntentDecision, RecordError, RecordKind, RecordView};
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     Access, AdminRecord, CensusRecord, ClockRecord, ConfigRecord, DenyAuth, EraseRecord,
     GenesisRecord, IntentRecord, KeyRecord, ListRecord, Manifest, Member, NodeRecord,
@@ -52,18 +53,19 @@ pub(crate) fn full_intent() -> IntentRecord<'static> {
         method: "tools/call",
         tool: Some("refund"),
         tool_definition: Some("bb22"),
-        verdict: RecordedDecision::Deny {
+        verdict: RecordedDecision::Deny(RecordedDenial {
             rule: "/tools/refund/deny_if/args.amount-gt",
             pointer: Some("/tools/refund/deny_if/0"),
             reason: Some("indeterminate"),
             message: Some("Rückfrage\nnötig"),
-        },
+        }),
         policy: Some(POLICY),
         grant_revision: 2,
         server_revision: 1,
         reservations: &[RESERVATION, RESERVATION],
         argument_keys: &["amount", "order\u{202e}"],
         argument_keys_more: 3,
+        commitments_more: 0,
         commitments: &[("/amount", "cc33")],
         clear: &[],
         traceparent: Some("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"),
@@ -81,8 +83,8 @@ pub(crate) const OUTCOME: OutcomeRecord<'_> = OutcomeRecord {
         finds: &[],
         delivered_commitment: None,
         seen: &[],
-        checks: tollbook_audit::record::RecordedChecks { decisions: &[], reason: None },
     },
+    checks: tollbook_audit::record::RecordedChecks { decisions: &[], reason: None },
     gs: 8,
     grant: "Gr4nt0000001",
     status: "not_sent",
@@ -199,6 +201,7 @@ pub(crate) fn short_intent() -> IntentRecord<'static> {
         reservations: &[],
         argument_keys: &[],
         argument_keys_more: 0,
+        commitments_more: 0,
         commitments: &[],
         clear: &[],
         traceparent: None,

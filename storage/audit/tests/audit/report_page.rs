@@ -3,6 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use tollbook_audit::dir::VerifyOptions;
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, IntentRecord, RecordVersion, RecordedDecision as Decision,
 };
@@ -269,11 +270,13 @@ fn a_long_list_of_events_states_its_limit() {
 }
 
 fn with_request(log: &mut AuditLog, call: u64, request: &str, reason: Option<&str>) {
-    let verdict = reason.map_or(Decision::Allow, |reason| Decision::Deny {
-        rule: "/tools/refund/ask",
-        pointer: None,
-        reason: Some(reason),
-        message: None,
+    let verdict = reason.map_or(Decision::Allow, |reason| {
+        Decision::Deny(RecordedDenial {
+            rule: "/tools/refund/ask",
+            pointer: None,
+            reason: Some(reason),
+            message: None,
+        })
     });
     log.gs += 1;
     let record = IntentRecord { request: Some(request), ..intent(log.gs, verdict) };

@@ -1,6 +1,7 @@
 //! Missing or added data, checks across records, and the torn tails that a crash leaves.
 
 use tollbook_audit::note::LogKey;
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, CensusRecord, GenesisRecord, IntentRecord, NodeRecord, PolicyRef,
     RecordedDecision as Decision, SealRecord,
@@ -362,7 +363,12 @@ fn under_policy(audit_log: &mut AuditLog, name: &str, revision: u64, digest: &st
     audit_log.publish();
     audit_log.gs += 1;
     let policy = Some(PolicyRef { name, revision, digest });
-    let denied = Decision::Deny { rule: "/default", pointer: None, reason: None, message: None };
+    let denied = Decision::Deny(RecordedDenial {
+        rule: "/default",
+        pointer: None,
+        reason: None,
+        message: None,
+    });
     let intent = IntentRecord { policy, ..intent(audit_log.gs, denied) };
     audit_log.entry(&[(Some(&call_id(audit_log.gs)), Record::Intent(intent))]);
 }

@@ -5,8 +5,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use tollbook_audit::execution::Execution;
-use tollbook_audit::read::RecordKind;
+use tollbook_audit::execution::{Execution, OutcomeCause};
+use tollbook_audit::read::{IntentView, OutcomeView, ParsedPayload, RecordKind, RecordString};
 use tollbook_audit::record::NOT_REPORTED_CAUSE;
 
 /// The status of a payload that the log refers to, and that has not been found unreadable.
@@ -325,94 +325,17 @@ pub(super) fn is_final(status: &str) -> bool {
     !matches!(status, "unknown" | "detached" | NOT_REPORTED_CAUSE | OPEN)
 }
 
-#[derive(Deserialize)]
-struct RowIntent {
-    call: String,
-    t: u64,
-    grant: String,
-    label: String,
-    owner: Option<String>,
-    client: String,
-    conversation: Option<String>,
-    tool_call_id: Option<String>,
-    task_of: Option<String>,
-    reported: Option<String>,
-    stage: Option<String>,
-    unreported: Option<u64>,
-    prompt: Option<String>,
-    server: String,
-    server_name: String,
-    method: String,
-    tool: Option<String>,
-    verdict: String,
-    rule: Option<String>,
-    pointer: Option<String>,
-    reason: Option<String>,
-    message: Option<String>,
-    policy: Option<CallPolicy>,
-    #[serde(default)]
-    argument_keys: Vec<String>,
-    shadow: Option<String>,
-    shadow_rule: Option<String>,
-    #[serde(default)]
-    guardrails: Vec<(String, String)>,
-    #[serde(default)]
-    checks: Vec<(String, String)>,
-    sender: Option<String>,
-    certificate: Option<String>,
-    issuer: Option<String>,
-    subject: Option<String>,
-    argument_keys_more: Option<IgnoredAny>,
-    #[serde(default)]
-    clear: Vec<(String, String)>,
-    from: Option<String>,
-    resumes: Option<String>,
-    request: Option<String>,
-    payload: Option<IgnoredAny>,
-    payload_missing: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct RecordedRowOutcome {
-    status: String,
-    cause: Option<String>,
-    bytes: RecordInteger,
-    duration_us: RecordInteger,
-    #[serde(default)]
-    late: bool,
-    inspected: Option<String>,
-    #[serde(default)]
-    seen: Vec<(String, IgnoredAny)>,
-    #[serde(default)]
-    checks: Vec<(String, String)>,
-    payload: Option<IgnoredAny>,
-    payload_missing: Option<String>,
-}
-
-/// Records write an integer above 2^53 as a string.
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum RecordInteger {
-    Small(u64),
-    Large(String),
-}
-
-impl RecordInteger {
-    fn value(self) -> Option<u64> {
-        match self {
-            Self::Small(number) => Some(number),
-            Self::Large(digits) => digits.parse().ok(),
-        }
-    }
-}
-
-fn status(stored: Option<IgnoredAny>, missing: Option<String>, is_empty: bool) -> String {
-    let word = match (stored, is_empty) {
+fn status(payload: ParsedPayload<'_>, is_empty: bool) -> String {
+    let word = match (payload.stored, is_empty) {
         (Some(_), _) => STORED,
         (None, true) => NONE,
         (None, false) => NOT_CAPTURED,
     };
-    missing.unwrap_or_else(|| word.to_owned())
+    owned(payload.missing).unwrap_or_else(|| word.to_owned())
+}
+
+fn owned(text: Option<RecordString<'_>>) -> Option<String> {
+    text.map(String::from)
 }
 
 fn parse<'r, T: Deserialize<'r>>(record: &'r [u8]) -> Option<T> {
@@ -432,55 +355,64 @@ impl CallRow {
     }
 
     pub(super) fn of_intent(index: u64, record: &[u8]) -> Option<Self> {
-        let intent: RowIntent = parse(record)?;
-        let keys = intent.argument_keys;
-        let has_more = intent.argument_keys_more.is_some();
-        let is_empty = intent.tool.is_some() && keys.is_empty() && !has_more;
-        let is_cut = has_more || keys.iter().any(|key| key.ends_with('…'));
+        let record = IntentView::parse(record).ok()?;
+        let is_allowed = record.is_allowed();
+        let argument_names = record.whole_argument_keys();
+        let is_empty = record.tool.is_some() && argument_names.as_ref().is_some_and(Vec::is_empty);
+        let (rule, pointer, reason, message) = match record.denial().cloned() {
+            Some(denial) => (Some(denial.rule), denial.pointer, denial.reason, denial.message),
+            None => (None, None, None, None),
+        };
+        let intent = record.fields;
+        let context = intent.context;
         Some(Self {
-            call: intent.call,
+            call: record.call.into(),
             index,
-            t: intent.t,
-            user: intent.owner,
-            grant: intent.label,
-            grant_id: intent.grant,
-            client: intent.client,
-            conversation: intent.conversation,
-            tool_call_id: intent.tool_call_id,
-            task_of: intent.task_of,
-            reported: intent.reported,
-            stage: intent.stage,
-            unreported: intent.unreported,
-            prompt: intent.prompt,
-            from: intent.from,
-            server: intent.server_name,
-            server_id: intent.server,
-            method: intent.method,
-            tool: intent.tool,
-            outcome: (intent.verdict == "allow").then(|| OPEN.to_owned()),
-            execution: (intent.verdict == "allow").then(|| Execution::MayHaveRun.name().to_owned()),
-            decision: intent.verdict,
-            policy: intent.policy,
-            rule: intent.rule,
-            pointer: intent.pointer,
-            reason: intent.reason,
-            message: intent.message,
-            request: intent.request,
+            t: record.t,
+            user: owned(intent.owner),
+            grant: intent.label.into(),
+            grant_id: intent.grant.into(),
+            client: intent.client.into(),
+            conversation: owned(context.conversation),
+            tool_call_id: owned(context.tool_call_id),
+            task_of: owned(context.task_of),
+            reported: owned(context.reported),
+            stage: owned(context.stage),
+            unreported: (context.unreported > 0).then_some(context.unreported),
+            prompt: owned(context.prompt),
+            from: owned(intent.from),
+            server: intent.server_name.into(),
+            server_id: intent.server.into(),
+            method: intent.method.into(),
+            tool: owned(intent.tool),
+            outcome: is_allowed.then(|| OPEN.to_owned()),
+            execution: is_allowed.then(|| Execution::MayHaveRun.name().to_owned()),
+            decision: if is_allowed { "allow" } else { "deny" }.to_owned(),
+            policy: intent.policy.map(|policy| CallPolicy {
+                name: policy.name.into(),
+                revision: policy.revision,
+                digest: policy.digest.into(),
+            }),
+            rule: owned(rule),
+            pointer: owned(pointer),
+            reason: owned(reason),
+            message: owned(message),
+            request: owned(intent.request),
             approvals: None,
             approved_call: None,
-            resumes: intent.resumes,
-            shadow: intent.shadow,
-            shadow_rule: intent.shadow_rule,
-            guardrails: intent.guardrails,
-            checks: intent.checks,
+            resumes: owned(intent.resumes),
+            shadow: owned(intent.shadow.decision),
+            shadow_rule: owned(intent.shadow.rule),
+            guardrails: context.guardrails.to_vec(),
+            checks: context.checks.decisions.to_vec(),
             result_checks: Vec::new(),
             check_reasons: Vec::new(),
-            sender: intent.sender,
-            certificate: intent.certificate,
-            issuer: intent.issuer,
-            subject: intent.subject,
-            argument_names: (!is_cut).then_some(keys),
-            clear: intent.clear,
+            sender: owned(intent.sender.checks),
+            certificate: owned(intent.sender.certificate),
+            issuer: owned(context.workload.issuer),
+            subject: owned(context.workload.subject),
+            argument_names,
+            clear: intent.clear.to_vec(),
             outcome_index: None,
             cause: None,
             late: false,
@@ -488,7 +420,7 @@ impl CallRow {
             bytes: None,
             inspected: None,
             labels: Vec::new(),
-            arguments_status: status(intent.payload, intent.payload_missing, is_empty),
+            arguments_status: status(intent.payload, is_empty),
             arguments: None,
             result_status: NONE.to_owned(),
             result: None,
@@ -496,24 +428,23 @@ impl CallRow {
     }
 
     pub(super) fn add_outcome(&mut self, index: u64, record: &[u8]) -> Option<()> {
-        let outcome: RecordedRowOutcome = parse(record)?;
+        let record = OutcomeView::parse(record).ok()?;
         self.outcome_index = Some(index);
-        let execution = Execution::of(&outcome.status, outcome.cause.as_deref());
-        self.execution = Some(execution.name().to_owned());
-        if outcome.cause.as_deref() == Some(NOT_REPORTED_CAUSE) {
-            self.outcome = outcome.cause;
+        self.execution = Some(record.execution().name().to_owned());
+        if record.known_cause() == Some(OutcomeCause::NotReported) {
+            self.outcome = Some(NOT_REPORTED_CAUSE.to_owned());
             return Some(());
         }
-        self.outcome = Some(outcome.status);
-        self.cause = outcome.cause;
+        let outcome = record.fields;
+        self.outcome = Some(outcome.status.into());
+        self.cause = owned(outcome.cause);
         self.late = outcome.late;
-        self.duration_us = outcome.duration_us.value();
-        self.bytes = outcome.bytes.value();
-        self.inspected = outcome.inspected;
-        self.result_checks = outcome.checks;
-        self.labels = outcome.seen.into_iter().map(|(label, _)| label).collect();
-        let is_empty = self.bytes == Some(0);
-        self.result_status = status(outcome.payload, outcome.payload_missing, is_empty);
+        self.duration_us = Some(outcome.duration_us);
+        self.bytes = Some(outcome.bytes);
+        self.inspected = owned(outcome.inspection.inspected);
+        self.result_checks = outcome.checks.decisions.to_vec();
+        self.labels = outcome.inspection.seen.iter().map(|(label, _)| label.into()).collect();
+        self.result_status = status(outcome.payload, outcome.bytes == 0);
         Some(())
     }
 
@@ -523,9 +454,9 @@ impl CallRow {
             let approval = CallApproval { index, ..parse(record)? };
             self.approvals.get_or_insert_default().push(approval);
         } else if self.decision == "deny" {
-            let other: RowIntent = parse(record)?;
-            if other.verdict == "allow" {
-                self.approved_call = Some(other.call);
+            let other = IntentView::parse(record).ok()?;
+            if other.is_allowed() {
+                self.approved_call = Some(other.call.into());
             }
         }
         Some(())

@@ -46,7 +46,7 @@ impl RequestedCall {
         Self {
             tool: intent.tool.as_deref().map(String::from),
             policy: intent.policy.as_ref().map(|policy| (*policy.digest).to_owned()),
-            guardrails: intent.guardrails.iter().map(|(_, digest)| (**digest).to_owned()).collect(),
+            guardrails: intent.context.guardrails.iter().map(|(_, digest)| digest.into()).collect(),
             definition: intent.tool_definition.as_deref().map(String::from),
         }
     }

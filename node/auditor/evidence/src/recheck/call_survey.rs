@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use tollbook_audit::execution::Execution;
 use tollbook_audit::read::{IntentDecision, RecordKind, RecordView};
 
-use super::records::{CheckedOutcome, parse, resumed_by};
+use super::records::{CheckedOutcome, resumed_by};
 use crate::history::HistoryError;
 
 /// What the first pass over the records has learned about calls.
@@ -24,7 +24,7 @@ impl CallSurvey {
     pub(super) fn note(&mut self, index: u64, view: &RecordView<'_>) -> Result<(), HistoryError> {
         let record = view.text.as_bytes();
         if view.status.is_some_and(|status| status.raw() != "ok") {
-            let outcome: CheckedOutcome<'_> = parse(index, record)?;
+            let outcome = CheckedOutcome::parse(index, record)?;
             if outcome.execution() == Execution::DidNotRun {
                 let calls =
                     if outcome.may_be_unsent() { &mut self.unsent } else { &mut self.turned_away };

@@ -44,9 +44,10 @@ pub(super) fn skipped_on_result<'c>(
     checks: &'c [String],
 ) -> Option<&'c String> {
     let has_passed = |check: &String| {
-        let mut own = outcome.checks.iter().filter(|(name, _)| **name == **check);
-        own.any(|(_, decision)| matches!(&**decision, "allow" | "would_deny" | "would_fail"))
+        let mut own = outcome.checks.decisions.iter().filter(|(name, _)| **name == **check);
+        own.any(|(_, decision)| matches!(&*decision, "allow" | "would_deny" | "would_fail"))
     };
-    let needs_decisions = outcome.has_delivered_result() && outcome.checks.len() < CHECKS_MAX;
+    let needs_decisions =
+        outcome.has_delivered_result() && outcome.checks.decisions.len() < CHECKS_MAX;
     checks.iter().find(|check| needs_decisions && !has_passed(check))
 }

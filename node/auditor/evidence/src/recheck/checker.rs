@@ -145,7 +145,7 @@ impl<'h> CallChecker<'h> {
         test: Option<&mut PolicyTest<'_>>,
     ) -> Result<Vec<Violation>, HistoryError> {
         if RecordKind::Intent.is_of(record) {
-            let mut intent: CheckedIntent<'_> = parse(index, record)?;
+            let mut intent = CheckedIntent::parse(index, record)?;
             if intent.owner.is_none() && intent.label.contains('/') {
                 let grant = self.grant(&intent.grant, index).state.fields();
                 intent.parent = grant.and_then(|it| it.get("parent")).map(String::from);
@@ -154,7 +154,7 @@ impl<'h> CallChecker<'h> {
                 self.sets.add_keys(&line.value_keys);
                 intent.exported_claims.clone_from(&line.claims);
             }
-            self.marks.note_key(intent.mark_key.as_deref());
+            self.marks.note_key(intent.context.mark_key.as_deref());
             if self.sources.has(&intent.call) {
                 self.describe_source((index, &intent), payload.as_ref());
             }
@@ -163,7 +163,7 @@ impl<'h> CallChecker<'h> {
             }
             return Ok(self.intent(index, &intent, payload));
         } else if RecordKind::Outcome.is_of(record) {
-            return Ok(self.outcome(index, &parse(index, record)?));
+            return Ok(self.outcome(index, &CheckedOutcome::parse(index, record)?));
         } else if RecordKind::Approval.is_of(record) {
             self.approvals.decided(index, parse(index, record)?);
         } else if RecordKind::Admin.is_of(record) {
@@ -185,8 +185,7 @@ impl<'h> CallChecker<'h> {
         if !intent.is_allowed() {
             self.totals.denied += u64::from(is_in_period);
             if intent.request.is_some() {
-                self.totals.asked +=
-                    u64::from(is_in_period && intent.reason.as_deref() == Some("ask"));
+                self.totals.asked += u64::from(is_in_period && intent.reason() == Some("ask"));
                 let arguments = evaluate::arguments(intent, payload);
                 self.approvals.asked(intent, evaluate::digest_of(&arguments));
             }
@@ -224,8 +223,10 @@ impl<'h> CallChecker<'h> {
             self.approvals.used(key, intent);
         }
         self.marks.add(intent, grant.holder.as_deref());
-        self.totals.with_decisions +=
-            u64::from(is_in_period && !(intent.checks.is_empty() && result_checks.is_empty()));
+        self.totals.with_decisions += u64::from(
+            is_in_period
+                && !(intent.context.checks.decisions.is_empty() && result_checks.is_empty()),
+        );
         if is_in_period
             && !result_checks.is_empty()
             && found.violations.is_empty()
@@ -364,10 +365,10 @@ impl<'h> CallChecker<'h> {
         if let Some(permit) = &permit {
             marks::check_left(self.marking(intent, grant), permit, found);
         }
-        let is_unstored = intent.payload_missing.is_some()
-            || (intent.has_arguments() && intent.payload.is_none());
+        let is_unstored = intent.payload.missing.is_some()
+            || (intent.has_arguments() && intent.payload.stored.is_none());
         let is_oversized =
-            matches!(intent.payload_missing.as_deref(), Some("too_large" | "over_budget"));
+            matches!(intent.payload.missing.as_deref(), Some("too_large" | "over_budget"));
         if (is_unstored && policy.capture(intent.tool.as_deref()).required)
             || (is_oversized && self.evaluator.requires_capture(intent.t))
         {
@@ -441,8 +442,8 @@ impl<'h> CallChecker<'h> {
             }
             self.quotas.settle(outcome, call.holds);
         }
-        for (label, bytes) in &outcome.seen {
-            self.add_seen(&outcome.grant, label, index, outcome.t, *bytes);
+        for (label, bytes) in outcome.inspection.seen.iter() {
+            self.add_seen(&outcome.grant, &label, index, outcome.t, bytes);
         }
         violations
     }

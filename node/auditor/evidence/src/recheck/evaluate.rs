@@ -34,12 +34,12 @@ pub(crate) fn arguments(intent: &CheckedIntent<'_>, payload: Option<PayloadLine>
     if !intent.has_arguments() {
         return Ok("{}".to_owned());
     }
-    let payload = if intent.payload.is_some() { payload } else { None };
+    let payload = if intent.payload.stored.is_some() { payload } else { None };
     let Some(payload) = payload else {
-        return Err(match intent.payload_missing.as_deref() {
+        return Err(match intent.payload.missing.as_deref() {
             Some("too_large" | "over_budget") => UncheckedReason::TooLarge,
             Some(_) => UncheckedReason::Erased,
-            None if intent.payload.is_some() => UncheckedReason::NotExported,
+            None if intent.payload.stored.is_some() => UncheckedReason::NotExported,
             None => UncheckedReason::NotCaptured,
         });
     };
@@ -239,7 +239,7 @@ impl<'h> CallEvaluator<'h> {
                 found.cannot_check(reason);
             }
             policy
-                .substitute_arguments(tool, intent.keys().as_deref(), &intent.clear())
+                .substitute_arguments(tool, intent.keys().as_deref(), &intent.clear.to_vec())
                 .ok_or(reason)
         });
         let json = text.and_then(|text| {

@@ -21,7 +21,7 @@ pub(super) fn recorded(
     if !policy.reads_inputs() {
         return Some(CallInputs::default());
     }
-    let time = intent.local_time.as_deref().and_then(LocalTime::parse);
+    let time = intent.context.inputs.local_time.as_deref().and_then(LocalTime::parse);
     if time.is_some_and(|time| time.micros().abs_diff(intent.t) > LOCAL_TIME_SKEW_US) {
         let reason = "it was evaluated for a time more than a minute from that of its record";
         found.violates(ViolationKind::Rule, reason);
@@ -33,7 +33,7 @@ pub(super) fn recorded(
     }
     let needs_claims = !policy.needed_inputs(tool).claims.is_empty();
     let claims = needs_claims.then(|| claims(intent)).transpose();
-    let groups = intent.groups.as_deref();
+    let groups = intent.context.inputs.groups.as_deref();
     Some(CallInputs {
         name: name.map(String::from),
         groups: groups.and_then(|text| serde_json::from_str(text).ok()),
@@ -45,7 +45,7 @@ pub(super) fn recorded(
 
 /// The exported claims, if they are those that the signed record commits to.
 pub(super) fn claims(intent: &CheckedIntent<'_>) -> Result<CallerClaims, UncheckedReason> {
-    let signed = intent.claims_commitment.as_deref().and_then(unhex);
+    let signed = intent.context.inputs.claims.commitment.and_then(|hex| unhex(hex.raw()));
     let signed = signed.ok_or(UncheckedReason::ClaimsErased)?;
     match &intent.exported_claims {
         None => Err(UncheckedReason::ClaimsNotExported),

@@ -50,7 +50,12 @@ fn hashes(key: &[u8; 32], marks: &CallMarks) -> Vec<ShortHash> {
 
 /// The marks that an intent has left, with their expiry.
 pub(super) fn left_by(intent: &CheckedIntent<'_>) -> Vec<(ShortHash, u64)> {
-    intent.marks.iter().filter_map(|(hash, until)| Some((short_hash(hash)?, *until))).collect()
+    intent
+        .context
+        .marks
+        .iter()
+        .filter_map(|(hash, until)| Some((short_hash(&hash)?, until)))
+        .collect()
 }
 
 impl MarkLedger {
@@ -134,7 +139,7 @@ impl MarkLedger {
         let mut is_exact = !test.is_own || call.holder.is_some();
         let tested = match call.key {
             Some(key) => hashes(key, &test.marks),
-            None if self.marks.is_empty() && intent.marks.len() < 2 => Vec::new(),
+            None if self.marks.is_empty() && intent.context.marks.len() < 2 => Vec::new(),
             None => return Err(UncheckedReason::MarkKey),
         };
         let own = left_by(intent);

@@ -19,10 +19,10 @@ pub(super) fn recorded(
     own: Arc<Policy>,
 ) -> Option<PolicyStack> {
     let former = evaluator.history.former_marks(&intent.policy.as_ref()?.name, index, intent.t);
-    let guardrails = intent.guardrails.iter().map(|(name, digest)| {
-        Some(Guardrail { name: (**name).to_owned(), policy: evaluator.policy(digest)? })
+    let guardrails = intent.context.guardrails.iter().map(|(name, digest)| {
+        Some(Guardrail { name: name.into(), policy: evaluator.policy(&digest)? })
     });
-    let namespace = intent.policy_team.as_deref().map(String::from);
+    let namespace = intent.context.policy_team.as_deref().map(String::from);
     Some(PolicyStack::after_moves(own, namespace, guardrails.collect::<Option<_>>()?, former))
 }
 
@@ -34,11 +34,11 @@ pub(super) fn check(
     found: &mut CallFindings,
 ) {
     for name in history.guardrails_on(&intent.server, index) {
-        let named = intent.guardrails.iter().find(|(named, _)| **named == *name);
+        let named = intent.context.guardrails.iter().find(|(named, _)| **named == *name);
         let active = history.state(ObjectKind::Policy, name, index).0.fields();
         let reason = match (named, active.and_then(|it| it.get("digest"))) {
             (None, _) => format!("it skipped the guardrail `{name}`"),
-            (Some((_, digest)), Some(active)) if **digest != *active => {
+            (Some((_, digest)), Some(active)) if *digest != *active => {
                 format!("it was not evaluated under the active text of guardrail `{name}`")
             }
             (Some(_), Some(_)) => continue,
@@ -50,7 +50,7 @@ pub(super) fn check(
         found.violates(ViolationKind::Grant, reason);
     }
     let team = intent.policy.as_ref().and_then(|it| history.team_of("policy", &it.name, index));
-    let recorded = intent.policy_team.as_deref();
+    let recorded = intent.context.policy_team.as_deref();
     let namespace = team.flatten().and_then(|team| history.namespace_of(team, index));
     if team.is_some_and(|team| team != recorded.map(team_in))
         || namespace.is_some_and(|namespace| Some(namespace) != recorded)

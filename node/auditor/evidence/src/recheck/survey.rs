@@ -108,7 +108,7 @@ impl RecordedLosses {
     #[expect(clippy::wildcard_enum_match_arm, reason = "no record explains another reason")]
     pub(super) fn explains(&self, reason: UncheckedReason, intent: &CheckedIntent<'_>) -> bool {
         let days = self.erased.get(&*intent.grant);
-        let is_erased = intent.payload_missing.as_deref() == Some("no_key")
+        let is_erased = intent.payload.missing.as_deref() == Some("no_key")
             || days.is_some_and(|days| days.contains(&(intent.t / DAY_US)));
         match reason {
             UncheckedReason::Omitted => true,

@@ -89,7 +89,7 @@ pub struct LedgerRows<'o> {
 
 impl<'o> LedgerRows<'o> {
     /// Reads a decoded file, or says what is wrong with it and which flag settles that.
-    pub fn read(text: String, options: &'o ReconcileOptions) -> Result<Self, String> {
+    pub fn read(text: &str, options: &'o ReconcileOptions) -> Result<Self, String> {
         let mut rows = Vec::new();
         let mut add = |SheetRow { line, cells, missing, shape, content }: SheetRow<'_>| {
             let cells = cells.iter().map(|cell| cell.replace(SEPARATOR, " "));
@@ -108,7 +108,7 @@ impl<'o> LedgerRows<'o> {
                 earlier_with_key: None,
             });
         };
-        let has_json_fraction = sheet::read(&text, &Vec::from_iter(options.columns()), &mut add)?;
+        let has_json_fraction = sheet::read(text, &Vec::from_iter(options.columns()), &mut add)?;
         let mut all = Self {
             options,
             rows,

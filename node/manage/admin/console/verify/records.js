@@ -36,7 +36,7 @@ outcome    gs:int grant status cause? bytes:int duration_us:int refunds:counter*
            seen:text+int*16?2 payload:payload?2 payload_missing?2 checks:text+text*16?2
            check_reason_commitment?2 check_reason?2
 prune      actor before:int objects
-refused    gs:int grant reason count:int
+refused    gs:int grant reason count:int tool?2 rule?2
 seal       chain index:int frame:int term:int log_index:int config_epoch:u32 previous? beacon?
 software   server server_name change reported_name? reported_version? ecosystem? package?
            package_version? sha256? previous? skipped:more?

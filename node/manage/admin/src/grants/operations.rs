@@ -40,7 +40,7 @@ pub(crate) fn create(
     checks::user(state, terms.owner)?;
     terms.owner.map_or(Ok(()), |owner| checks::not_offboarded(state, owner))?;
     let token = Token::generate(TokenClass::Grant).map_err(|_| AdminApiError::Random)?;
-    let placeholder = terms.issuer.map(|name| placeholder(state, name));
+    let placeholder = terms.issuer.map(placeholder);
     let put = GrantPut {
         actor: actor.to_owned(),
         grant: GrantId(token.id()),

@@ -49,7 +49,7 @@ fn require(holds: bool, why: &str) -> Result<(), AdminApiError> {
 }
 
 /// What a grant for this issuer has in place of a token. The issuer need not exist yet.
-pub(crate) fn placeholder(state: &State, name: &str) -> Result<TokenHash, AdminApiError> {
+pub(crate) fn placeholder(name: &str) -> Result<TokenHash, AdminApiError> {
     checks::name("issuer", name)?;
     TokenHash::of_issuer(name).ok_or_else(|| {
         let limit = limits::ISSUER_NAME_BYTES;
@@ -108,7 +108,7 @@ pub(super) fn put(
     has_grant: impl Fn(&str) -> bool,
 ) -> Result<Option<IssuerCommand>, AdminApiError> {
     let (actor, name) = names;
-    placeholder(state, name)?;
+    placeholder(name)?;
     let settings = settings(config)?;
     let old = state.issuers.get(name);
     // A revoked grant must not block other changes.

@@ -35,7 +35,7 @@ pub(super) async fn put(
     respond::catch_up(&context).await?;
     let (put, reach) = context.replica.read(|state| {
         let reach = operations::with_settings(state.access.team_reach(&name), &config);
-        let put = operations::put(state, &admin.0, &name, &config)?;
+        let put = operations::put(&admin.0, &name, &config)?;
         Ok::<_, AdminApiError>((put, operations::put_reach(state, &admin.0, &name, reach)?))
     })?;
     let title = format!("set team {name}");

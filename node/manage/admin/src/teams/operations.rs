@@ -34,12 +34,7 @@ pub(crate) fn check_new_name(team: Option<&str>, name: &str) -> Result<(), Admin
     }
 }
 
-pub(crate) fn put(
-    state: &State,
-    actor: &str,
-    name: &str,
-    config: &TeamConfig,
-) -> Result<Command, AdminApiError> {
+pub(crate) fn put(actor: &str, name: &str, config: &TeamConfig) -> Result<Command, AdminApiError> {
     if !is_team_name(name) {
         return Err(AdminApiError::Team(TEAM_NAME_RULE.to_owned()));
     }

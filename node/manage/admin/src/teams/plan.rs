@@ -24,7 +24,7 @@ impl Planner<'_> {
         let stored = export(self.state).unwrap_or_default();
         for (name, config) in self.wanted.teams.iter().flatten() {
             if stored.get(name).is_none_or(|old| old.description != config.description) {
-                let put = operations::put(self.state, &self.context.actor, name, config);
+                let put = operations::put(&self.context.actor, name, config);
                 if let Some(command) = self.at(&["teams", name], put) {
                     self.push(command);
                 }

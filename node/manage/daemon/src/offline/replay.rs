@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::dir::{Records, RecordsError};
-use tollbook_audit::read::RecordKind;
+use tollbook_audit::read::{IntentView, OutcomeView, RecordKind};
 use tollbook_base::times::time;
 use tollbook_evidence::history::{HistoryError, RecordedChange};
 use tollbook_state::command::{
@@ -33,7 +33,7 @@ use tollbook_state::command::{
 use tollbook_state::{CommandResult, EntryMeta, Payload, State, codec};
 
 use self::legacy::LegacyReplay;
-use self::usage::{PendingUsage, ReplayedIntent};
+use self::usage::PendingUsage;
 use super::ACTOR;
 
 /// Why the records could not be replayed.
@@ -199,9 +199,10 @@ impl<'a> StateReplay<'a> {
 
     fn record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
         if RecordKind::Intent.is_of(record) {
-            self.intent(parse(index, record)?)
+            let intent = IntentView::parse(record).map_err(|_| HistoryError::Malformed(index))?;
+            self.intent(&intent, &intent.call, intent.t)
         } else if RecordKind::Outcome.is_of(record) {
-            self.outcome(parse(index, record)?)
+            self.outcome(&OutcomeView::parse(record).map_err(|_| HistoryError::Malformed(index))?)
         } else if RecordKind::Erase.is_of(record) {
             self.erase(&parse(index, record)?);
             Ok(())
@@ -223,7 +224,10 @@ impl<'a> StateReplay<'a> {
     /// It refunds and erases nothing, and its time does not count, since that could end a lock.
     fn unsigned_record(&mut self, index: u64, record: &[u8]) -> Result<(), ReplayError> {
         if RecordKind::Intent.is_of(record) {
-            self.intent(parse::<ReplayedIntent>(index, record)?.unsigned(index, self.t))?;
+            let intent = IntentView::parse(record).map_err(|_| HistoryError::Malformed(index))?;
+            // No real call has this ID, so its marks cannot replace that call's.
+            let call = Uuid::from_u128(index.into()).to_string();
+            self.intent(&intent, &call, self.t.0)?;
         } else if RecordKind::Admin.is_of(record) {
             let change = RecordedChange::parse(index, record)?;
             let result = self.list(&change)?;

@@ -348,8 +348,12 @@ impl RestoreSource<'_> {
             RowKind::Setting => ("a setting", state.settings.restore_commands(ACTOR)),
             RowKind::Destination => ("a destination", destinations(state)),
             RowKind::LegalHold => ("a legal hold", legal_holds(state)),
-            RowKind::Scim => ("a SCIM user", state.scim.restore_commands(self.grants == Grants::Keep)),
-            RowKind::Access => ("a removal of access, or a team's reach", state.access.restore_commands()),
+            RowKind::Scim => {
+                ("a SCIM user", state.scim.restore_commands(self.grants == Grants::Keep))
+            }
+            RowKind::Access => {
+                ("a removal of access, or a team's reach", state.access.restore_commands())
+            }
             RowKind::Lock => ("a lock", locks(state, self.now)),
             RowKind::KnownValue => ("a known value", self.known_values()),
             RowKind::Mark if keeps_marks(state, self.has_key) => {

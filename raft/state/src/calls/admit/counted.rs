@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use tollbook_audit::record::DeniedCalls;
 use tollbook_audit::record::{Record, RefusedRecord};
 
 use super::{SOURCE_UNKNOWN, too_large};
@@ -57,7 +58,7 @@ impl State {
                 grant: &text::grant(grant),
                 reason: REASON,
                 count: *count,
-                denied: Some([tool, rule]),
+                denied: Some(DeniedCalls { tool, rule }),
             };
             self.write(entry, None, &Record::Refused(record));
         }

@@ -14,6 +14,7 @@ use super::{CallChecker, GrantAtIndex, account_of};
 use crate::amounts::amount_of_call;
 use crate::calls::PayloadLine;
 use crate::history::ANY_SIZE;
+use crate::quota_counters::window_start;
 use crate::recheck::approvals::{ApprovalNeed, REQUEST_LIFE_US};
 use crate::recheck::auditor_coverage::PolicyCoverage;
 use crate::recheck::auditor_ledger::{AuditorLedger, lifetime_us};
@@ -106,18 +107,19 @@ impl<'a> PolicyTest<'a> {
         let mut exceeded = Vec::new();
         for charge in &call.effects.charges {
             let Some(limit) = self.rules.policy.limit(charge.limit) else { continue };
-            let counter = self.ledger.charge(call.intent, call.holder, limit, charge.amount);
-            let gap = call.grant.coverage.gap(limit.scope.name(), call.intent, counter.start);
-            if counter.total > limit.max && charge.amount != Some(0) {
+            let start = window_start(limit.window, call.intent.t);
+            let total = self.ledger.charge(call.intent, call.holder, limit, charge.amount);
+            let gap = call.grant.coverage.gap(limit.scope.name(), call.intent, start);
+            if total.least > limit.max && charge.amount != Some(0) {
                 if limit.asks {
                     exceeded.push(charge.limit);
                 } else {
-                    let reason = quotas::excess(limit, &limit.rule, counter.total);
+                    let reason = quotas::excess(limit, &limit.rule, total.least);
                     found.violates(ViolationKind::Quota, reason);
                 }
             } else if charge.amount.is_none() && call.digest.is_some() {
                 found.cannot_check(UncheckedReason::Indeterminate);
-            } else if counter.is_lower_bound && call.digest.is_some() {
+            } else if total.least < total.most && call.digest.is_some() {
                 found.cannot_check(UncheckedReason::UnreadCalls);
             } else if let Some(reason) = gap {
                 found.cannot_check(reason);
@@ -287,7 +289,7 @@ impl CallChecker<'_> {
             .is_some_and(|it| needed.is_subset(&it.needed_inputs(call.tool).claims));
         let has_groups =
             enforced.is_some_and(|it| it.policies().any(|it| it.digest() == policy.own().digest()));
-        let groups = if has_groups { intent.groups.as_deref() } else { None };
+        let groups = if has_groups { intent.context.inputs.groups.as_deref() } else { None };
         let name = intent.owner.as_deref().filter(|name| !name.is_empty() && !name.ends_with(CUT));
         let recorded = has_claims.then(|| inputs::claims(intent).ok()).flatten();
         CallInputs {
@@ -453,11 +455,12 @@ fn is_refused(
     {
         return Ok(!allows);
     }
-    let recorded = intent.checks.iter().filter(|(name, _)| **name == *question.check);
-    let decisions = Vec::from_iter(recorded.map(|(_, verdict)| &**verdict));
-    if decisions.contains(&"deny") || decisions.contains(&"would_deny") {
+    let recorded =
+        intent.context.checks.decisions.iter().filter(|(name, _)| **name == *question.check);
+    let decisions = Vec::from_iter(recorded.map(|(_, verdict)| verdict));
+    if decisions.iter().any(|verdict| matches!(&**verdict, "deny" | "would_deny")) {
         Ok(true)
-    } else if !decisions.is_empty() && decisions.iter().all(|verdict| *verdict == "allow") {
+    } else if !decisions.is_empty() && decisions.iter().all(|verdict| **verdict == *"allow") {
         Ok(false)
     } else {
         Err(UncheckedReason::UnprovenDecision)

@@ -31,8 +31,9 @@ impl CallChecker<'_> {
         found: &mut CallFindings,
     ) -> bool {
         if let Some(question) = &rule.check {
-            let recorded = call.intent.checks.get(at).filter(|(name, _)| **name == *question.check);
-            let decision = recorded.map(|(_, decision)| &**decision);
+            let recorded = call.intent.context.checks.decisions.iter().nth(at);
+            let recorded = recorded.filter(|(name, _)| **name == *question.check);
+            let decision = recorded.as_ref().map(|(_, decision)| &**decision);
             return check_decisions::passed(self.history, index, &question.check, decision, found)
                 == Some(false);
         }

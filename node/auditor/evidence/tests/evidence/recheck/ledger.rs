@@ -18,7 +18,7 @@ fn reconciler(mut s: Scenario, mapping: &Value) -> impl Fn(&[u8]) -> String + us
     let options = LedgerMapping::read(&mapping.to_string()).unwrap().options;
     move |file| {
         let key = read_identities(&s.folder.path().join("key")).unwrap();
-        let rows = match decode(file, None).and_then(|text| LedgerRows::read(text, &options)) {
+        let rows = match decode(file, None).and_then(|text| LedgerRows::read(&text, &options)) {
             Ok(rows) => rows,
             Err(error) => return error,
         };

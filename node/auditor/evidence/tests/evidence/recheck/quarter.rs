@@ -215,7 +215,7 @@ pub(crate) fn reconcile_ledger(dir: &Path) -> (WorkingPaper, Planted) {
     let options = LedgerMapping::read(MAPPING).expect("it is valid").options;
     let text = fs::read_to_string(dir.join("ledger.csv")).expect("it was generated");
     let (rows, mut found) =
-        (LedgerRows::read(text, &options).expect("it is valid"), Planted::new());
+        (LedgerRows::read(&text, &options).expect("it is valid"), Planted::new());
     let paper = reconcile(
         to_test(&[&dir.join("export")], &key),
         rows,

@@ -282,7 +282,7 @@ impl Accounts {
             ..Population::default()
         };
         let options = LedgerMapping::read(&self.mapping().to_string()).unwrap().options;
-        let rows = LedgerRows::read(self.file(), &options).unwrap();
+        let rows = LedgerRows::read(&self.file(), &options).unwrap();
         let of_ledger = reconcile(to_test(&[export], key), rows, &payments, &mut |_| {});
         let tools = if self.reports_only_payments { payments.tools.clone() } else { Vec::new() };
         let population = Population { tools, ..payments };

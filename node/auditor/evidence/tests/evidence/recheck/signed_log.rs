@@ -12,6 +12,7 @@ use tollbook_audit::commitment::{Openings, commit};
 use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
 use tollbook_audit::note::LogKey;
+use tollbook_audit::record::RecordedDenial;
 use tollbook_audit::record::{
     AdminRecord, GenesisRecord, IntentRecord, Manifest, ManifestTool, OutcomeRecord, PayloadRef,
     PolicyRef, RecordVersion, RecordedContext, RecordedDecision, RecordedInputs, RecordedPayload,
@@ -263,8 +264,12 @@ impl SignedLog {
         let keys: Vec<&str> = keys.map(String::as_str).collect();
         let ((owner, gs), (revision, digest)) = (self.next_gs(call.grant), self.policy.clone());
         let definition = self.definitions.get(call.tool).cloned();
-        let denied =
-            RecordedDecision::Deny { rule: "/default", pointer: None, reason: None, message: None };
+        let denied = RecordedDecision::Deny(RecordedDenial {
+            rule: "/default",
+            pointer: None,
+            reason: None,
+            message: None,
+        });
         let stored = RecordedPayload::Stored(PayloadRef::new(0, 0, b"ciphertext"));
         let claims_opening = Openings::new(&[9; 32], &id).of("claims");
         let claims = call.claims.map(|text| commit(&claims_opening, text.as_bytes()));
@@ -287,6 +292,7 @@ impl SignedLog {
             reservations: call.reservations,
             argument_keys: &keys,
             argument_keys_more: 0,
+            commitments_more: 0,
             commitments: &[("args", &commitment)],
             clear: &[],
             traceparent: None,
@@ -380,6 +386,7 @@ impl SignedLog {
             result_commitment: None,
             credentials: &[],
             inspection: ReplyInspection::default(),
+            checks: Default::default(),
             payload: None,
         }
     }

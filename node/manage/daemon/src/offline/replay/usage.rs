@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use serde::Deserialize;
 use uuid::Uuid;
 
-use tollbook_audit::execution::frees_approval_and_marks;
 use tollbook_audit::namespaces::guardrail_in;
+use tollbook_audit::read::{IntentView, OutcomeView};
+use tollbook_audit::record::ParsedReservation;
 use tollbook_audit::unhex_all;
 use tollbook_evidence::history::RecordedChange;
 use tollbook_policy::Policy;
@@ -18,59 +18,6 @@ use tollbook_state::{Account, Counter, CounterKey, UserKey, limits, windows};
 use super::{ACTOR, ChangeResult, ReplayError, StateReplay, grant_id, server_id};
 
 const HOUR_US: u64 = 3_600_000_000;
-
-#[derive(Debug, Deserialize)]
-pub(super) struct ReplayedIntent {
-    call: String,
-    t: u64,
-    grant: String,
-    owner: Option<String>,
-    server: String,
-    method: String,
-    tool: Option<String>,
-    verdict: String,
-    policy: Option<ReplayedPolicy>,
-    #[serde(default)]
-    guardrails: Vec<(String, String)>,
-    #[serde(default)]
-    reservations: Vec<ReplayedAmount>,
-    #[serde(default)]
-    marks: Vec<(String, u64)>,
-}
-
-impl ReplayedIntent {
-    /// Gives it an ID that no real call has, so that its marks cannot replace that call's.
-    pub(super) fn unsigned(self, index: u64, time: Micros) -> Self {
-        Self { call: Uuid::from_u128(index.into()).to_string(), t: time.0, ..self }
-    }
-}
-
-#[derive(Debug, Deserialize)]
-struct ReplayedPolicy {
-    name: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct ReplayedAmount {
-    counter: String,
-    window: String,
-    scope: String,
-    window_start: u64,
-    amount: u64,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct ReplayedOutcome {
-    call: String,
-    t: u64,
-    grant: String,
-    status: String,
-    cause: Option<String>,
-    #[serde(default)]
-    refunds: Vec<ReplayedAmount>,
-    #[serde(default)]
-    seen: Vec<(String, u64)>,
-}
 
 /// The usage that the state does not have yet.
 #[derive(Debug, Default)]
@@ -97,50 +44,56 @@ impl StateReplay<'_> {
         Ok(())
     }
 
-    pub(super) fn intent(&mut self, intent: ReplayedIntent) -> Result<(), ReplayError> {
+    /// `call` and `t` stand for the record's own, which do not count if it is not signed.
+    pub(super) fn intent(
+        &mut self,
+        intent: &IntentView<'_>,
+        call: &str,
+        t: u64,
+    ) -> Result<(), ReplayError> {
         let Some(grant) = grant_id(&intent.grant) else {
             return Ok(());
         };
-        if intent.verdict != "allow" {
+        if !intent.is_allowed() {
             return Ok(());
         }
-        self.advance_to(intent.t)?;
+        self.advance_to(t)?;
         if let Some(owner) = intent.owner.as_ref()
             && self.state.grants.get(&grant).is_none()
         {
-            self.usage.owners.insert(grant, owner.clone());
+            self.usage.owners.insert(grant, owner.clone().into());
         }
         // A call that can return labelled data counts one byte when it is admitted.
-        for label in self.labels_of(&intent) {
+        for label in self.labels_of(intent) {
             self.add_seen(grant, label, 1);
         }
         let mut held = Vec::new();
-        for reserved in &intent.reservations {
-            let key = self.counter_key(&intent, grant, reserved);
+        for reserved in intent.reservations.iter() {
+            let key = self.counter_key(intent, grant, &reserved);
             let key = key.ok_or(ReplayError::Refused("a quota"))?;
             let used = self.usage.quotas.entry(key.clone()).or_default();
             *used = used.saturating_add(reserved.amount);
             held.push((key, reserved.amount));
         }
         if !held.is_empty() {
-            self.usage.open.insert(intent.call.clone(), held);
+            self.usage.open.insert(call.to_owned(), held);
         }
-        if !intent.marks.is_empty() {
-            match self.marks_of(&intent, grant) {
-                Some(marks) => drop(self.usage.marks.insert(intent.call, marks)),
-                None => self.lost_marks.extend(intent.marks.iter().map(|it| Micros(it.1))),
+        if !intent.context.marks.is_empty() {
+            match self.marks_of(intent, call, grant) {
+                Some(marks) => drop(self.usage.marks.insert(call.to_owned(), marks)),
+                None => self.lost_marks.extend(intent.context.marks.iter().map(|it| Micros(it.1))),
             }
         }
         Ok(())
     }
 
     /// A refund of what the state has already counted is left out, which errs on the safe side.
-    pub(super) fn outcome(&mut self, outcome: ReplayedOutcome) -> Result<(), ReplayError> {
+    pub(super) fn outcome(&mut self, outcome: &OutcomeView<'_>) -> Result<(), ReplayError> {
         self.advance_to(outcome.t)?;
-        if frees_approval_and_marks(&outcome.status, outcome.cause.as_deref()) {
-            self.usage.marks.remove(&outcome.call);
+        if outcome.frees_approval_and_marks() {
+            self.usage.marks.remove(&*outcome.call);
         }
-        let held = self.usage.open.remove(&outcome.call);
+        let held = self.usage.open.remove(&*outcome.call);
         let refunded = if outcome.refunds.is_empty() { None } else { held };
         for (key, amount) in refunded.into_iter().flatten() {
             if let Some(used) = self.usage.quotas.get_mut(&key) {
@@ -148,8 +101,8 @@ impl StateReplay<'_> {
             }
         }
         if let Some(grant) = grant_id(&outcome.grant) {
-            for (label, bytes) in outcome.seen {
-                self.add_seen(grant, label, bytes);
+            for (label, bytes) in outcome.inspection.seen.iter() {
+                self.add_seen(grant, label.into(), bytes);
             }
         }
         Ok(())
@@ -232,30 +185,35 @@ impl StateReplay<'_> {
         *seen = seen.saturating_add(bytes);
     }
 
-    fn marks_of(&mut self, intent: &ReplayedIntent, mut grant: GrantId) -> Option<Vec<Mark>> {
+    fn marks_of(
+        &mut self,
+        intent: &IntentView<'_>,
+        call: &str,
+        mut grant: GrantId,
+    ) -> Option<Vec<Mark>> {
         if let Some(owner) = self.usage.owners.get(&grant).cloned() {
             grant = self.stand_in(&owner).ok()?;
         }
         // The first mark creates the key, without which it matches nothing.
         self.state.known.holder_key(SetHolder::Marks)?;
         let holder = self.state.directory.holder_of(&grant).unwrap_or(SetHolder::Grant(grant));
-        let marks = intent.marks.iter().map(|(hash, until)| {
-            let call = CallId(Uuid::try_parse(&intent.call).ok()?.into_bytes());
-            let hash = ValueHash(unhex_all(hash)?.try_into().ok()?);
-            Some(Mark { call, hash, holder, until: Micros(*until) })
+        let marks = intent.context.marks.iter().map(|(hash, until)| {
+            let call = CallId(Uuid::try_parse(call).ok()?.into_bytes());
+            let hash = ValueHash(unhex_all(&hash)?.try_into().ok()?);
+            Some(Mark { call, hash, holder, until: Micros(until) })
         });
         marks.collect()
     }
 
-    fn labels_of(&mut self, intent: &ReplayedIntent) -> Vec<String> {
+    fn labels_of(&mut self, intent: &IntentView<'_>) -> Vec<String> {
         let tool = intent.tool.as_deref();
         let has_result =
             tool.is_some() || matches!(&*intent.method, "resources/read" | "prompts/get");
-        let own = intent.policy.iter().map(|named| &named.name);
-        let names = own.chain(intent.guardrails.iter().map(|(name, _)| name));
+        let own = intent.policy.iter().map(|named| named.name.clone());
+        let names = own.chain(intent.context.guardrails.iter().map(|(name, _)| name));
         let names = if has_result { Vec::from_iter(names) } else { Vec::new() };
         let mut labels = Vec::new();
-        for stored in names.into_iter().filter_map(|name| self.state.policies.get(name)) {
+        for stored in names.into_iter().filter_map(|name| self.state.policies.get(&name)) {
             let compiled = self.usage.policies.entry(stored.digest.0);
             if let Some(policy) =
                 compiled.or_insert_with(|| tollbook_policy::load(&stored.text).ok())
@@ -270,9 +228,9 @@ impl StateReplay<'_> {
 
     fn counter_key(
         &self,
-        intent: &ReplayedIntent,
+        intent: &IntentView<'_>,
         grant: GrantId,
-        reserved: &ReplayedAmount,
+        reserved: &ParsedReservation<'_>,
     ) -> Option<CounterKey> {
         let account = match (&*reserved.scope, &intent.owner) {
             ("grant", _) => Account::Grant(grant),
@@ -294,7 +252,7 @@ impl StateReplay<'_> {
             "month" => Window::Month,
             _ => return None,
         };
-        let windows::Span { start, end } = windows::span(window, Micros(reserved.window_start));
-        Some(CounterKey { end, start, window, account, counter: reserved.counter.as_str().into() })
+        let windows::Span { start, end } = windows::span(window, reserved.window_start);
+        Some(CounterKey { end, start, window, account, counter: (*reserved.counter).into() })
     }
 }
