@@ -88,7 +88,7 @@ pub struct LabelCounterTable {
 
 table! {
     LabelCounters: Account => Box<[u8]>, in labels.sums;
-    key: b"B\x01" + postcard_key;
+    key: b"B" + postcard_key;
     codec: custom(|account, packed| encode(&(account, packed)), decode_row);
     kind: Sums;
     archive: WriteOnce;

@@ -22,7 +22,7 @@ use crate::effects::{Bound, CommandResult, Rejection};
 use crate::planted::{self, Bug};
 use crate::rows::encoding::postcard_key;
 use crate::rows::{Grant, InlineRows, QuotaReservation, row, table};
-use crate::{Policy, StoredStack, codec};
+use crate::{Policy, StoredStack};
 use crate::{State, limits, windows};
 
 /// The amounts that one intent would reserve, on top of the current counters.
@@ -230,7 +230,6 @@ table! {
     key: b"c" + |key, mut bytes| {
         // The end comes first, so that the store has the oldest windows together.
         bytes.extend_from_slice(&key.end.0.to_be_bytes());
-        bytes.push(codec::VERSION);
         postcard_key(key, bytes)
     };
     codec: pair();
