@@ -86,7 +86,7 @@ fn policy(name: &str, text: &serde_json::Value) -> Command {
 
 #[test]
 fn a_removal_is_remembered_until_the_access_is_given_again_unless_the_files_made_it() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     let remove = ToolCommand::RoleRemove { actor: "admin".into(), user: "BOB".into() };
     world.accept(vec![assign("Bob"), remove.into(), revoke(GRANT)]);
     let removed = [bot(), RemovedAccess::Role("bob".into())];
@@ -105,7 +105,7 @@ fn a_removal_is_remembered_until_the_access_is_given_again_unless_the_files_made
 
 #[test]
 fn a_removal_that_files_name_is_never_displaced() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     world.lower_limit(Bound::Removals, 1);
     world.accept(vec![revoke(GRANT), AccessCommand::NamedInFiles(vec![bot()]).into()]);
     for number in 1..=3 {
@@ -120,7 +120,7 @@ fn a_removal_that_files_name_is_never_displaced() {
 
 #[test]
 fn an_offboarded_user_gets_no_grant_and_no_role() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     let remove = VaultCommand::OwnerRemove { actor: "admin".into(), owner: "ann".into() };
     world.accept(vec![Command::Vault(remove)]);
     for command in [new_grant(1), assign("ANN")] {
@@ -136,7 +136,7 @@ fn only_a_central_lock_on_the_whole_user_suspends_a_role_and_none_is_lifted_by_i
         (LockSource::Responder, None, false),
         (LockSource::Policy, None, false),
     ] {
-        let mut world = World::of_version(RELEASE_2_0);
+        let mut world = World::newest();
         world.accept(vec![assign("ann")]);
         let user = world.state.user_named("ann").map(|user| user.id);
         let target = LockTarget { user, server, ..LockTarget::default() };

@@ -1,8 +1,8 @@
 //! Sign-ins that begin with an ID-JAG, under command orders that only races produce.
 
 use tollbook_state::command::{
-    AssertedGroups, AssertedSignIn, Command, GrantId, IDENTITY, IssuerCommand, IssuerKeys,
-    IssuerSettings, IssuerUse, OAuthCommand, SignInAssertion, SignedIn, Subject,
+    AssertedGroups, AssertedSignIn, Command, GrantId, IssuerCommand, IssuerKeys, IssuerSettings,
+    IssuerUse, OAuthCommand, SignInAssertion, SignedIn, Subject,
 };
 use tollbook_state::{CommandResult, Micros};
 
@@ -45,7 +45,7 @@ fn world() -> (World, u64) {
     };
     let trust =
         IssuerCommand::Put { actor: "admin".into(), name: "idp".into(), settings, expected: 0 };
-    let mut world = World::of_version(IDENTITY);
+    let mut world = World::newest();
     world.run(vec![rules("{}").into(), trust.into()]);
     let revision = world.state.issuers.get("idp").unwrap().revision;
     (world, revision)

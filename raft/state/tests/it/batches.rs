@@ -71,7 +71,7 @@ fn a_batch_fits_the_room_that_the_sizes_of_its_commands_give() {
 
 #[test]
 fn a_batch_with_an_unknown_encoding_version_is_rejected() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let place = world.next_place();
     let mut bytes = batch(place, 1);
     bytes[0] = 2;

@@ -127,7 +127,7 @@ pub(crate) fn annotation_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>,
 
 #[test]
 fn a_set_that_fails_at_any_step_leaves_no_change_and_no_record() {
-    let mut world = World::of_version(CHANGE_SETS);
+    let mut world = World::newest();
     let (before, records) = (world.state.configuration_digest(), world.of_kind("admin"));
     for at in 0..=3 {
         let mut all = vec![new_grant(1), assign(role("bob", StaffRole::Reader, &[])), new_grant(2)];
@@ -146,7 +146,7 @@ fn a_set_that_fails_at_any_step_leaves_no_change_and_no_record() {
 
 #[test]
 fn a_plan_outlasts_calls_but_no_change_of_the_configuration() {
-    let mut world = World::of_version(CHANGE_SETS);
+    let mut world = World::newest();
     let basis = Some(world.state.configuration_digest());
     world.admit(1, Vec::new());
     let first = world.one(propose("a", set("ann", basis, &[new_grant(1)])));
@@ -157,7 +157,7 @@ fn a_plan_outlasts_calls_but_no_change_of_the_configuration() {
 
 #[test]
 fn a_set_has_no_calls_decisions_or_sets_in_it() {
-    let mut world = World::of_version(CHANGE_SETS);
+    let mut world = World::newest();
     let nested = propose("b", set("ann", None, &[new_grant(1)]));
     let call = Command::Intent(intent(vec![allow(1, Vec::new())]));
     for inner in [nested, call, approve("bob", "a"), Command::Seal] {
@@ -168,7 +168,7 @@ fn a_set_has_no_calls_decisions_or_sets_in_it() {
 
 #[test]
 fn a_rename_keeps_grants_and_role_and_rejects_a_taken_name() {
-    let mut world = World::of_version(CHANGE_SETS);
+    let mut world = World::newest();
     world.one(assign(role("ann", StaffRole::Approver, &["chat"])));
     world.one(assign(role("bob", StaffRole::Reader, &[])));
     let taken = world.one(rename("ann", "BOB"));

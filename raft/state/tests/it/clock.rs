@@ -52,7 +52,7 @@ fn an_accepted_clock_jump_records_its_actor() {
 
 #[test]
 fn a_stamp_that_no_record_can_hold_does_not_freeze_the_clock() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let now = world.state.now().0;
     for far in [limits::TIME_US_MAX, limits::TIME_US_MAX + 1, u64::MAX] {
         let t = stamp(&mut world, far);

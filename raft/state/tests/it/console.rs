@@ -75,7 +75,7 @@ fn a_lagging_node_cannot_bypass_two_person_approval() {
 
 #[test]
 fn changes_are_bounded_and_end_after_a_week() {
-    let mut world = World::of_version(CONSOLE);
+    let mut world = World::newest();
     world.run((100..164).map(|digest| propose(digest, ChangeKind::Proposal)).collect());
     assert_eq!(world.one(propose(200, ChangeKind::Proposal)), world.state.full(Bound::Changes));
     world.wait(limits::WEEK_US);
@@ -85,7 +85,7 @@ fn changes_are_bounded_and_end_after_a_week() {
 
 #[test]
 fn the_last_twenty_texts_are_kept() {
-    let mut world = World::of_version(CONSOLE);
+    let mut world = World::newest();
     world.run((100..130).map(|digest| Command::PolicyPut(revision(digest))).collect());
     let kept = (0..40)
         .filter(|at| world.state.policy_history.former_text(&revision(0).name, *at).is_some());
@@ -94,7 +94,7 @@ fn the_last_twenty_texts_are_kept() {
 
 #[test]
 fn a_ticket_is_used_once_and_in_time() {
-    let mut world = World::of_version(CONSOLE);
+    let mut world = World::newest();
     world.run(
         [1, 2]
             .map(|hash| ConsoleCommand::TicketPut(ticket(hash, TicketHolder::Grant(GRANT))).into())

@@ -51,7 +51,7 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 
 #[test]
 fn past_keys_stay_on_disk_and_a_backup_has_them() {
-    let mut world = World::of_version(SEALED_DAY_KEYS);
+    let mut world = World::newest();
     let before = world.state.to_bytes().len();
     world.one(put(GRANT, TODAY - 999..=TODAY, 7, false));
     assert!(world.state.to_bytes().len() - before < 400);
@@ -65,7 +65,7 @@ fn past_keys_stay_on_disk_and_a_backup_has_them() {
 
 #[test]
 fn the_first_key_stays_and_an_erased_day_gets_no_other() {
-    let mut world = World::of_version(SEALED_DAY_KEYS);
+    let mut world = World::newest();
     world.run(vec![put(GRANT, [5, 6, TODAY], 7, false), erase(5), erase(TODAY)]);
     let plain = |day| Command::DayKeyPut { grant: GRANT, day, key: DayKey([9; 32]) };
     world.run(vec![put(GRANT, [5, 6, TODAY], 8, false), plain(5), plain(6)]);
@@ -76,7 +76,7 @@ fn the_first_key_stays_and_an_erased_day_gets_no_other() {
 
 #[test]
 fn encrypting_replaces_plaintext_and_does_not_revive_an_erased_key() {
-    let mut world = World::of_version(SEALED_DAY_KEYS);
+    let mut world = World::newest();
     world.day_keys(3);
     world.run(vec![put(GRANT, [0], 8, false), erase(1), put(GRANT, 0..4, 7, true)]);
     assert_eq!(on_disk(&world), [(0, 7), (2, 7)]);

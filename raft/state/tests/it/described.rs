@@ -79,7 +79,7 @@ fn an_older_cluster_writes_nothing_new() {
 
 #[test]
 fn a_long_policy_is_recorded_whole_and_a_definition_only_once_accepted() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     let text = "\"é\n\u{2028}".repeat(20_000);
     let put = policy_put(PolicyDigest([2; 32]), vec![]);
     world.one(Command::PolicyPut(PolicyPut { text: text.clone(), ..put }));
@@ -122,7 +122,7 @@ fn a_large_baseline_takes_several_entries_and_describes_each_grant_once() {
 
 #[test]
 fn a_prune_is_followed_by_a_baseline() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     world.one(Command::Seal);
     let before = objects(&world);
     let pruned = Pruned { before: 2, edge: vec![vec![[7; 32]; 2]] };

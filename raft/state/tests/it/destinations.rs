@@ -86,7 +86,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 /// A checkpointed audit log that is two days old with a retention of one day, and the time of its
 /// records.
 fn old_log() -> (World, Micros) {
-    let mut world = World::of_version(DESTINATIONS);
+    let mut world = World::newest();
     world.run(vec![retention(Some(DAY)), Command::Seal]);
     let since = world.state.now();
     world.wait(2 * DAY);
@@ -113,7 +113,7 @@ fn assert_recorded(result: &CommandResult) {
 
 #[test]
 fn a_position_moves_only_forward_under_its_own_revision_and_writes_no_record() {
-    let mut world = World::of_version(DESTINATIONS);
+    let mut world = World::newest();
     world.one(destination("siem", DestinationKind::Http));
     let (revision, records) =
         (world.state.destinations.get("siem").unwrap().revision, world.records());

@@ -1,6 +1,6 @@
 //! Eviction: nodes may delete archived records, and nothing else changes.
 
-use tollbook_state::command::{CUSTODY, Command, Evicted, ExportCommand, Micros};
+use tollbook_state::command::{Command, Evicted, ExportCommand, Micros};
 use tollbook_state::{CommandResult, Pruned, State};
 
 use crate::world::World;
@@ -17,7 +17,7 @@ fn evict(previous: Option<u8>, before: u8) -> Command {
 }
 
 fn evicted() -> World {
-    let mut world = World::of_version(CUSTODY);
+    let mut world = World::newest();
     world.run(vec![Command::Seal, evict(None, 2), Command::Seal]);
     world
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::world::{GRANT, HOUR, SERVER, World, allow, genesis, intent};
-use tollbook_state::command::{Command, DayKey, EVIDENCE, GrantId, PAYLOADS, PlaintextArgument};
+use tollbook_state::command::{Command, DayKey, EVIDENCE, GrantId, PlaintextArgument};
 use tollbook_state::{CommandResult, Pruned, Rejection, State, StoredDayKey};
 
 const DAY: u32 = 20_781;
@@ -24,7 +24,7 @@ const fn put(changed: bool) -> CommandResult {
 
 #[test]
 fn a_day_has_one_key_and_its_erasure_is_permanent() {
-    let mut world = World::of_version(EVIDENCE);
+    let mut world = World::newest();
     let records = world.records().len();
     assert_eq!(world.one(key_put(GRANT, 77)), put(true));
     assert_eq!(world.one(key_put(GRANT, 78)), put(false), "the first one stays");
@@ -51,7 +51,7 @@ fn a_day_has_one_key_and_its_erasure_is_permanent() {
 
 #[test]
 fn plaintext_arguments_are_recorded_with_their_own_call() {
-    let mut world = World::of_version(EVIDENCE);
+    let mut world = World::newest();
     let (first, second) = (allow(1, vec![]), allow(2, vec![]));
     let clear = |call, value: &str| PlaintextArgument {
         call,
@@ -79,7 +79,7 @@ fn plaintext_arguments_are_recorded_with_their_own_call() {
 
 #[test]
 fn the_daily_census_covers_each_grant_with_new_records() {
-    let mut world = World::of_version(EVIDENCE);
+    let mut world = World::newest();
     world.admit(1, vec![]);
     assert!(!world.state.census_is_due(), "the log's own day is not over");
     world.wait(24 * HOUR);
@@ -100,7 +100,7 @@ fn the_daily_census_covers_each_grant_with_new_records() {
 
 #[test]
 fn a_census_on_request_names_only_the_requested_grants() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     let other = GrantId(*b"grant0000009");
     let of = |grants: &[GrantId]| Command::CensusOf { grants: grants.to_vec() };
     world.one(of(&[GRANT, other]));
@@ -152,7 +152,7 @@ fn pruning_needs_a_checkpoint_and_only_moves_forward() {
 
 #[test]
 fn tool_list_changes_and_audit_log_reads_are_recorded() {
-    let mut world = World::of_version(EVIDENCE);
+    let mut world = World::newest();
     let manifest = |tools, hash| Command::ManifestPut { server: SERVER, tools, hash: [hash; 32] };
     assert!(matches!(world.one(manifest(3, 1)), CommandResult::Recorded { .. }));
     assert!(world.last().get("before").is_none());

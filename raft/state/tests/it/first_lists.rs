@@ -2,7 +2,7 @@
 
 use tollbook_state::ToolState;
 use tollbook_state::command::{
-    Command, Definition, INSTRUCTIONS_NAME, ListScope, Listing, RELEASE_2_0, StdioOption,
+    AdminCommand, Command, Definition, INSTRUCTIONS_NAME, ListScope, Listing, StdioOption,
     StdioReach, ToolCommand,
 };
 
@@ -28,7 +28,7 @@ fn list(scope: ListScope, names: &[&str]) -> Command {
 }
 
 fn holding() -> World {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     world.run(vec![hold()]);
     world
 }
@@ -70,4 +70,14 @@ fn instructions_that_appear_later_wait_and_are_no_tool() {
     assert_eq!(state.pin_for(SERVER, INSTRUCTIONS_NAME, &GRANT).0, ToolState::Unlisted);
     assert_eq!(state.tools.of_server(SERVER).count(), 0);
     assert!(state.tools.inventory(SERVER).is_in_first_list(state.now()));
+}
+
+#[test]
+fn instructions_that_wait_can_be_rejected() {
+    let mut world = holding();
+    let scope = ListScope::Instructions;
+    world.run(vec![list(scope, &[]), list(scope, &[INSTRUCTIONS_NAME])]);
+    let reject = AdminCommand::ToolReject { actor: "ann".into(), server: SERVER, hash: [1; 32] };
+    world.one(reject.into());
+    assert!(world.state.annotations.is_rejected(SERVER, [1; 32]));
 }

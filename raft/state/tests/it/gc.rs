@@ -61,7 +61,7 @@ fn assert_denied(result: &CommandResult) {
 
 #[test]
 fn an_expired_counter_is_deleted_and_its_refund_is_still_recorded() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let early = world.admit(1, vec![charge(0, 2)]);
     set_clock(&mut world, START + HOUR - 1);
     world.one(Command::Seal);
@@ -154,7 +154,7 @@ fn an_ended_grant_is_deleted_with_its_rows_after_the_retention_period() {
 
 #[test]
 fn an_expired_grant_is_deleted_unless_it_was_extended() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let expires = Some(Micros(START + DAY));
     let put = |expected, expires| GrantPut { expires, expected, ..grant_put() };
     world.one(Command::GrantPut(put(1, expires)));
@@ -225,7 +225,7 @@ fn day_keys_are_deleted_when_their_records_are_pruned() {
 
 #[test]
 fn a_call_with_several_input_rounds_is_charged_once() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let [first, second] = [Handle([1; 16]), Handle([2; 16])];
     world.admit(1, vec![charge(0, 9)]);
     world.one(asked_back(1, first));
@@ -248,7 +248,7 @@ fn a_call_with_several_input_rounds_is_charged_once() {
 
 #[test]
 fn a_round_that_costs_more_is_charged_the_rest() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let asks = Handle([1; 16]);
     world.admit(1, vec![charge(0, 4)]);
     world.one(asked_back(1, asks));
@@ -263,7 +263,7 @@ fn a_round_that_costs_more_is_charged_the_rest() {
 
 #[test]
 fn input_rounds_that_are_not_resumed_expire() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let asks = Handle([1; 16]);
     world.admit(1, vec![charge(0, 9)]);
     world.one(asked_back(1, asks));
@@ -276,7 +276,7 @@ fn input_rounds_that_are_not_resumed_expire() {
 
 #[test]
 fn a_policy_without_active_grants_can_be_removed() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let remove =
         |expected| Command::PolicyRemove { actor: "admin".into(), name: "p".into(), expected };
     let in_use = CommandResult::InUse { grant: GRANT, count: 1 };
@@ -298,7 +298,7 @@ fn a_policy_without_active_grants_can_be_removed() {
 
 #[test]
 fn intent_records_have_the_client_address() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let asked = |call, from: &str| {
         Command::IntentFrom(IntentFrom {
             from: Some(from.into()),
@@ -315,7 +315,7 @@ fn intent_records_have_the_client_address() {
 
 #[test]
 fn grants_are_deleted_in_the_order_in_which_they_ended() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let put = |n: u8, life: u64| {
         let mut grant = *b"grant0000000";
         grant[11] = b'0' + n;
@@ -337,7 +337,7 @@ fn grants_are_deleted_in_the_order_in_which_they_ended() {
 
 #[test]
 fn a_counter_is_retained_until_its_window_ends() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let month = CounterKey {
         end: Micros(START + 6 * DAY + 14 * HOUR),
         start: Micros(START - 23 * DAY - 10 * HOUR),

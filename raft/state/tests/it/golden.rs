@@ -492,7 +492,7 @@ fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
         (b't', "grant"),
         (b'u', "settled_call"),
     ]);
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     world.one(Command::JoinTokenPut(join_token(1)));
     world.one(Command::Join(join(1, "n7")));
     world.membership(&members(&[1, 2]));

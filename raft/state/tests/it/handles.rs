@@ -22,7 +22,7 @@ const fn done(changed: bool) -> CommandResult {
 
 #[test]
 fn a_handle_belongs_to_one_grant_and_writes_no_record() {
-    let mut world = World::of_version(HANDLES);
+    let mut world = World::newest();
     let records = world.records().len();
     assert_eq!(world.one(put(GRANT, 0, 2)), done(true));
     assert_eq!(world.one(put(GRANT, 1, 1)), done(false));

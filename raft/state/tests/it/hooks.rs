@@ -47,7 +47,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 
 #[test]
 fn a_session_keeps_its_first_directory_until_that_expires() {
-    let (mut world, key) = (World::of_version(HOOKS), key(HookFactKind::Workspace, 0));
+    let (mut world, key) = (World::newest(), key(HookFactKind::Workspace, 0));
     for (waited, bytes, stored) in [(0, 7, 7), (HOOK_CALL_US, 8, 7), (HOOK_WORKSPACE_US, 9, 9)] {
         world.wait(waited);
         world.one(Command::HookPut(key, workspace(bytes)));
@@ -71,7 +71,7 @@ fn a_holder_at_its_limit_loses_only_its_own_oldest_fact_of_that_kind() {
 
 #[test]
 fn a_call_is_unreported_until_its_late_outcome() {
-    let (mut world, key) = (World::of_version(HOOKS), key(HookFactKind::Call, 0));
+    let (mut world, key) = (World::newest(), key(HookFactKind::Call, 0));
     let id = world.admit(1, Vec::new());
     world.run(vec![await_call(key), outcome(id, Status::Detached, false)]);
     assert_eq!(world.state.unreported_call(&key).unwrap().0, id);
@@ -81,7 +81,7 @@ fn a_call_is_unreported_until_its_late_outcome() {
 
 #[test]
 fn only_a_hook_of_the_same_user_names_the_conversation_of_a_call() {
-    let mut world = World::of_version(HOOKS);
+    let mut world = World::newest();
     let owner = world.state.directory.holder_of(&GRANT).unwrap();
     for (id, holder, recorded) in [(1, OTHER, "own"), (2, owner, "from-hook")] {
         let context = CallContext {

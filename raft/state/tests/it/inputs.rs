@@ -1,6 +1,6 @@
 //! The caller and the time of a decision: admission checks them, and the intent records them.
 
-use tollbook_state::command::{Ciphertext, Command, DecisionInputs, IDENTITY, IntentField};
+use tollbook_state::command::{Ciphertext, Command, DecisionInputs, IntentField};
 use tollbook_state::{CommandResult, groups_digest};
 
 use crate::world::{SECOND, START, World, allow, call, intent};
@@ -27,7 +27,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 #[test]
 fn a_call_is_evaluated_again_if_its_owner_groups_or_time_have_changed() {
-    let mut world = World::of_version(IDENTITY);
+    let mut world = World::newest();
     for stale in [
         DecisionInputs { owner: None, ..used() },
         DecisionInputs { groups_digest: Some(groups_digest(Some(&[]))), ..used() },

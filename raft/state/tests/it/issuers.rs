@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tollbook_state::command::{
-    Command, GrantId, GrantPut, GrantRotate, IDENTITY, IntentField, IssuerCommand, IssuerKeys,
-    IssuerProof, IssuerRule, IssuerSettings, IssuerUse, TokenHash,
+    Command, GrantId, GrantPut, GrantRotate, IntentField, IssuerCommand, IssuerKeys, IssuerProof,
+    IssuerRule, IssuerSettings, IssuerUse, TokenHash,
 };
 use tollbook_state::{CommandResult, Micros, Unauthorised};
 
@@ -76,7 +76,7 @@ fn workload_grant() -> GrantPut {
 
 /// A world with the issuer and its grant, and the issuer's revision.
 fn trusting() -> (World, u64) {
-    let mut world = World::of_version(IDENTITY);
+    let mut world = World::newest();
     world.run(vec![Command::GrantPut(workload_grant()), put(settings(), 0)]);
     let revision = world.state.issuers.get("ci").unwrap().revision;
     (world, revision)

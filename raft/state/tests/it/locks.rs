@@ -120,7 +120,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 fn a_lock_stops_a_call_exactly_if_all_its_selectors_match() {
     // Each selector is absent, matches, or names something else.
     for choice in 0..81_usize {
-        let mut world = World::of_version(LOCKS);
+        let mut world = World::newest();
         let ann = world.state.select_user("ann").unwrap().id;
         let [server, tool, user, grant] = [1, 3, 9, 27].map(|digit| choice / digit % 3);
         let target = LockTarget {
@@ -140,7 +140,7 @@ fn a_lock_stops_a_call_exactly_if_all_its_selectors_match() {
 
 #[test]
 fn a_lock_ends_at_its_time_and_its_expiry_is_recorded() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     for _ in 0..2 {
         world.one(add(LockTarget::default(), Some(START + HOUR)));
     }
@@ -203,7 +203,7 @@ fn a_change_that_only_narrows_a_grant_does_not_wait() {
 
 #[test]
 fn denials_count_in_a_sliding_window() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     for (id, (wait, locks)) in
         (1..).zip([(0, 0), (40, 0), (21, 0), (38, 1), (0, 1), (0, 1), (0, 1)])
     {
@@ -219,14 +219,14 @@ fn denials_count_in_a_sliding_window() {
 
 #[test]
 fn a_batch_of_denials_places_one_lock() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     world.one(under_rule((1..10).map(|id| deny(id, Cause::Hidden)).collect(), THREE_A_MINUTE));
     assert_eq!(placed(&world), 1);
 }
 
 #[test]
 fn denials_by_a_quota_place_no_lock() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     for id in 1..10 {
         world.one(under_rule(vec![allow(id, vec![charge(0, 99)])], THREE_A_MINUTE));
         assert_eq!(world.last()["verdict"], "deny");
@@ -236,7 +236,7 @@ fn denials_by_a_quota_place_no_lock() {
 
 #[test]
 fn the_first_call_of_a_listed_tool_is_denied_and_places_one_lock() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     for id in 1..4 {
         world.one(under_rule(vec![allow(id, Vec::new())], None));
         assert_eq!(world.last()["reason"], "locked");
@@ -246,7 +246,7 @@ fn the_first_call_of_a_listed_tool_is_denied_and_places_one_lock() {
 
 #[test]
 fn payloads_of_denied_calls_stop_at_the_days_budget() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     let is_dropped = |world: &mut World, element| {
         world.one(with_budget(element));
         world.of_kind("intent").pop().unwrap()["payload_missing"] == "over_budget"
@@ -261,7 +261,7 @@ fn payloads_of_denied_calls_stop_at_the_days_budget() {
 
 #[test]
 fn a_lock_and_its_removal_wake_only_the_streams_that_it_stops() {
-    let mut world = World::of_version(LOCKS);
+    let mut world = World::newest();
     let user = world.state.directory.grant_history(&GRANT).and_then(|history| history.user);
     let all = LockTarget::default;
     for (target, wakes) in [

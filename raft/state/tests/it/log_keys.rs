@@ -2,7 +2,7 @@
 
 use tollbook_audit::key_change::{SignedKeyChange, statement};
 use tollbook_audit::note::LogKey;
-use tollbook_state::command::{AdminTokenRotation, CUSTODY, Command, LogKeyRotation};
+use tollbook_state::command::{AdminTokenRotation, Command, LogKeyRotation};
 use tollbook_state::{CommandResult, State};
 
 use crate::world::{World, genesis};
@@ -37,7 +37,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 2] {
 
 #[test]
 fn a_rotation_applies_only_to_the_active_key_at_its_epoch() {
-    let mut world = World::of_version(CUSTODY);
+    let mut world = World::newest();
     world.one(Command::KeyChange { actor: "root".into(), log_key: key(0).verifier().to_string() });
     let mut count_of = |offset: u32, from, to| {
         let epoch = world.state.config_epoch() + offset;

@@ -38,7 +38,7 @@ fn marks_survive_the_upgrade_and_an_apply_then_writes_only_its_own() {
 /// The other golden rows form a state of an earlier version, which cannot have this one.
 #[test]
 fn the_row_of_a_mark_keeps_its_bytes() {
-    let mut world = World::of_version(RELEASE_1_2);
+    let mut world = World::newest();
     let key = apply(&mut world, &[new_grant(1)]).remove(0).into_bytes();
     let length = u8::try_from(key.len()).unwrap();
     golden("row_managed", &[&[length], &key[..], &world.rows[&key]].concat());

@@ -165,7 +165,7 @@ fn a_user_without_room_for_marks_is_denied() {
 
 #[test]
 fn no_call_is_admitted_without_a_current_decision() {
-    let mut world = World::of_version(RELEASE_1_1);
+    let mut world = World::newest();
     let CommandResult::Put { revision, .. } = world.one(check_put(false, 0)) else { panic!() };
     for facts in [
         checked(revision, CheckAnswer::NotAsked, false),

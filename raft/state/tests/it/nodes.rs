@@ -15,7 +15,7 @@ fn speaks(start: u64, speaks: u16) -> Command {
 
 #[test]
 fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     assert_eq!(world.state.cluster.last_boot(2), None);
     let first = at(&mut world, 2, 7, node_start(5));
     assert!(matches!(first, CommandResult::Recorded { count: 1, .. }));
@@ -53,7 +53,7 @@ fn an_outdated_start_is_rejected_and_recorded_once_per_boot() {
 
 #[test]
 fn start_records_of_non_members_are_evicted_at_the_limit() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     world.membership(&members(&[1, 2]));
     at(&mut world, 1, 7, node_start(3));
     let strangers = u32::try_from(limits::STARTS).unwrap();
@@ -100,7 +100,7 @@ fn removed_members_are_remembered() {
 
 #[test]
 fn a_change_of_role_or_key_is_a_change_of_membership() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let mut nodes = members(&[1, 2]);
     world.membership(&nodes);
     nodes.nodes[1].role = MemberRole::Learner;
@@ -117,7 +117,7 @@ fn a_change_of_role_or_key_is_a_change_of_membership() {
 
 #[test]
 fn the_version_rises_when_all_members_support_it_and_never_falls() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let raise = |version| Command::Version { version };
     let stays = CommandResult::Put { revision: 1, changed: false };
     assert_eq!(world.state.version(), 1);
@@ -174,7 +174,7 @@ fn a_change_of_leader_is_recorded() {
 
 #[test]
 fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let recover =
         |reason: &str| Command::Recover { actor: "operator".into(), reason: reason.into() };
     let line = CommandResult::Rejected(Rejection::Line);
@@ -197,7 +197,7 @@ fn a_recovery_starts_an_epoch_and_records_its_actor_and_reason() {
 
 #[test]
 fn a_change_of_the_log_key_is_a_record_and_begins_a_segment() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let first = crate::world::genesis().log_key;
     assert_eq!(world.state.cluster.log_key(), Some(&*first));
     let change =

@@ -244,7 +244,8 @@ proptest! {
             let state = &world.state;
             prop_assert_eq!(&State::load(world.rows.clone().into_iter()).unwrap(), state);
             if state.sso_user("ann").is_none_or(|ann| ann.removed) {
-                prop_assert_eq!(state.sign_ins.iter().count() + state.credentials.iter().count(), 0);
+                prop_assert_eq!(state.sign_ins.iter().count(), 0);
+                prop_assert_eq!(state.credentials.iter().count(), 0);
             }
         }
     }

@@ -23,7 +23,7 @@ fn revoke(grant: GrantId) -> Command {
 
 #[test]
 fn a_change_made_on_an_old_revision_conflicts() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let conflict = CommandResult::Conflict { revision: 1 };
     assert_eq!(world.one(Command::ServerPut(server_put())), conflict);
     assert_eq!(world.one(Command::GrantPut(grant_put())), conflict);
@@ -51,7 +51,7 @@ fn a_command_that_changes_nothing_is_not_recorded() {
 
 #[test]
 fn each_change_is_recorded_with_actor_and_digests_that_chain() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     world.one(Command::GrantPut(GrantPut { label: "b".into(), expected: 1, ..grant_put() }));
     world.one(revoke(GRANT));
     let admin = world.of_kind("admin");
@@ -71,7 +71,7 @@ fn each_change_is_recorded_with_actor_and_digests_that_chain() {
 
 #[test]
 fn revocation_is_final_and_safe_to_repeat() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     assert_eq!(world.one(revoke(GRANT)), put(2, true));
     let at = world.state.grants.get(&GRANT).unwrap().revoked_at;
     assert_eq!(at, Some(Micros(world.clock)));

@@ -57,7 +57,7 @@ fn not_sent_without_proof_keeps_the_quota() {
 
 #[test]
 fn a_refund_goes_to_the_window_that_was_charged() {
-    let mut world = World::hourly(3);
+    let mut world = World::of_first_version(3);
     let early = world.admit(1, vec![charge(0, 2)]);
     world.wait(HOUR);
     world.admit(2, vec![charge(0, 3)]);
@@ -68,7 +68,7 @@ fn a_refund_goes_to_the_window_that_was_charged() {
 
 #[test]
 fn a_refund_to_a_deleted_counter_has_no_effect() {
-    let mut world = World::hourly(3);
+    let mut world = World::of_first_version(3);
     let early = world.admit(1, vec![charge(0, 2)]);
     world.wait(3 * HOUR);
     world.admit(2, vec![charge(0, 1)]);
@@ -156,7 +156,7 @@ fn settling_skips_a_call_admitted_exactly_at_the_cutoff() {
 
 #[test]
 fn settling_goes_oldest_first_and_says_when_more_wait() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let wide = limits::SETTLE_CALLS / 100 + 1;
     for round in 0..wide {
         let elements = (0..100)
@@ -185,7 +185,7 @@ fn settling_goes_oldest_first_and_says_when_more_wait() {
 
 #[test]
 fn a_node_that_starts_again_closes_what_its_earlier_boots_left_open() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let left = world.admit(1, vec![charge(0, 1)]);
     world.node = 2;
     let others = world.admit(2, vec![charge(0, 1)]);
@@ -258,7 +258,7 @@ fn two_commands_of_one_entry_see_each_other() {
 
 #[test]
 fn an_outcome_records_its_cause() {
-    let mut world = World::of_version(GARBAGE_COLLECTION);
+    let mut world = World::newest();
     let one = world.admit(1, vec![]);
     assert!(RECORDED(&world.one(outcome_cause(one, "reply_too_large"))));
     assert_eq!(world.last()["cause"], "reply_too_large");

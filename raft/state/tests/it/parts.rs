@@ -217,7 +217,8 @@ proptest! {
                 2 => rotate(GRANT, id),
                 _ => add(part(id, at), ["chat", "mail", "wiki"][usize::from(id % 3)]),
             });
-            let parts = Vec::from_iter(world.state.parts_of(world.state.grants.get(&GRANT).unwrap()));
+            let grant = world.state.grants.get(&GRANT).unwrap();
+            let parts = Vec::from_iter(world.state.parts_of(grant));
             for (prefix, part) in &parts {
                 let same = parts.iter().filter(|it| it.0 == *prefix || it.1.server == part.server);
                 prop_assert_eq!(same.count(), 1);

@@ -90,7 +90,7 @@ pub(crate) fn rows() -> BTreeMap<&'static str, (Vec<u8>, Vec<u8>)> {
 
 #[test]
 fn payloads_follow_each_other_in_a_file_for_an_hour() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     let file = world.state.head().unwrap().size();
     let two = vec![asked(vec![allow(1, vec![])]), asked(vec![deny(2, Cause::Default)])];
     let (at, bytes) = (0, vec![1, 1, 1, 2, 2, 2]);
@@ -111,7 +111,7 @@ fn payloads_follow_each_other_in_a_file_for_an_hour() {
 
 #[test]
 fn a_payload_without_a_record_is_not_written() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     let batch = asked(vec![allow(1, vec![]), deny(2, Cause::Default)]);
     assert_eq!(writes(&mut world, vec![batch])[0].2, [2; 3]);
     let mut stale = intent(vec![allow(3, vec![])]);
@@ -124,7 +124,7 @@ fn a_payload_without_a_record_is_not_written() {
 
 #[test]
 fn a_missing_payload_is_named_and_an_oversized_one_is_rejected() {
-    let mut world = World::of_version(PAYLOADS);
+    let mut world = World::newest();
     world.admit(1, vec![]);
     let oversized = world.one(answered(1, stored(&vec![0; PAYLOAD_BYTES_MAX + 1])));
     assert!(matches!(oversized, CommandResult::Rejected(Rejection::TooLarge { .. })));

@@ -128,7 +128,7 @@ fn a_new_token_and_a_new_policy_of_that_name_reset_nothing() {
 
 /// A cluster of version 2 with one node.
 fn at_version_2(max: u64) -> World {
-    let mut world = World::hourly(max);
+    let mut world = World::of_first_version(max);
     world.membership(&members(&[1]));
     world.run(vec![
         Command::NodeStart { software: "tollbook 0.1.0".into(), start: 1, speaks: 2 },
@@ -169,7 +169,7 @@ fn invalid_counters_are_not_imported() {
         assert!(matches!(refused, CommandResult::Rejected(_)), "{refused:?}");
         assert_eq!(world.used(), 0);
     }
-    let mut old = World::hourly(9);
+    let mut old = World::of_first_version(9);
     let (command, cluster) = (2, 1);
     let refused = take_over(&mut old, vec![counter("calls", 1)]);
     let rejection = Rejection::Version { command, cluster };

@@ -72,7 +72,7 @@ fn actions(world: &World) -> Vec<String> {
 
 #[test]
 fn a_loss_locks_once_and_removing_the_lock_accepts_it() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     world.accept(vec![found(1, Some(terms())), found(1, Some(terms()))]);
     assert!(!is_admitted(&mut world, 1));
     world.accept(vec![LockCommand::Remove { actor: "admin".into(), id: LOCK }.into()]);
@@ -96,7 +96,7 @@ fn a_loss_takes_over_the_lock_that_was_placed_before_the_upgrade() {
 
 #[test]
 fn a_recovery_accepts_its_loss_without_a_lock() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     world.accept(vec![found(1, None)]);
     assert!(is_admitted(&mut world, 1));
     assert_eq!(actions(&world), ["loss_accept"]);
@@ -104,7 +104,7 @@ fn a_recovery_accepts_its_loss_without_a_lock() {
 
 #[test]
 fn a_lost_mark_denies_until_it_is_reset_or_would_have_expired() {
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     world.accept(vec![KnownCommand::KeyPut(SetHolder::Marks, marks::KEY).into(), marks_lost()]);
     assert!(matches!(world.one(testing_lost_mark()), CommandResult::Denied(_)));
     assert_eq!(world.last()["reason"], "marks_lost");
@@ -119,7 +119,7 @@ fn a_lost_mark_denies_until_it_is_reset_or_would_have_expired() {
 #[test]
 fn a_pending_ca_can_be_replaced_only_until_every_member_trusts_it() {
     use CaRotationStep::{Begun, Done, Trusted};
-    let mut world = World::of_version(RELEASE_2_0);
+    let mut world = World::newest();
     let conflict = CommandResult::Conflict { revision: 0 };
     world.accept(vec![ca(Begun, 1), ca(Begun, 2)]);
     assert_eq!(world.one(ca(Trusted, 1)), conflict);

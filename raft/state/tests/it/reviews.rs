@@ -1,7 +1,7 @@
 //! The records of access reviews.
 
 use tollbook_state::CommandResult;
-use tollbook_state::command::{Command, IDENTITY, ReviewDecision, ReviewSummary, ReviewedAccess};
+use tollbook_state::command::{Command, ReviewDecision, ReviewSummary, ReviewedAccess};
 
 use crate::world::{GRANT, World};
 
@@ -31,7 +31,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 #[test]
 fn a_decision_is_recorded_only_for_the_access_as_it_was_seen() {
-    let mut world = World::of_version(IDENTITY);
+    let mut world = World::newest();
     let access = ReviewedAccess::Grant(GRANT);
     let seen = world.state.review_fingerprint(&access).unwrap();
     assert_eq!(world.one(keep([7; 8])), CommandResult::Stale);

@@ -135,7 +135,7 @@ fn a_former_token_is_valid_until_its_overlap_ends() {
 
 #[test]
 fn a_second_rotation_ends_the_older_token_and_revocation_ends_all() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let until = world.clock + HOUR;
     world.one(rotate(1, until, None));
     assert_eq!(world.one(rotate(2, until, None)), put(3, true));
@@ -173,7 +173,7 @@ fn updating_a_grant_keeps_its_tokens_unless_it_sets_a_new_one() {
 
 #[test]
 fn a_rotation_needs_an_existing_grant_and_a_bounded_overlap() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let far = world.clock + 1 + limits::TOKEN_OVERLAP_US;
     let expires = CommandResult::Rejected(Rejection::Expires);
     assert_eq!(world.one(rotate(1, far + 1, None)), expires);

@@ -84,7 +84,7 @@ fn the_new_commands_wait_for_their_cluster_version() {
 
 #[test]
 fn a_change_of_sandbox_options_is_recorded_with_its_values() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     world.one(sandboxed(1, all_options()));
     let nothing =
         vec![StdioOption::Network(NetworkLimit::default()), StdioOption::Reads(Vec::new())];
@@ -111,7 +111,7 @@ fn sandbox_options_over_their_limits_are_rejected() {
         vec![StdioOption::Network(NetworkLimit { hosts, private_networks, observe: false })]
     };
     let reads = |folders| vec![StdioOption::Reads(folders)];
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     for (options, what, limit) in [
         (vec![StdioOption::HomePerUser; 2], "options", 1),
         (reads(many(words + 1)), "reads", words),
@@ -134,7 +134,7 @@ fn values(record: &Value, names: &str) -> Value {
 
 #[test]
 fn each_connection_report_is_a_record_with_its_user_and_no_sequence_number() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     world.one(each_result());
     let records = world.of_kind("connection");
     let results = records.iter().map(|it| values(it, "decision reason"));
@@ -157,7 +157,7 @@ fn each_connection_report_is_a_record_with_its_user_and_no_sequence_number() {
 
 #[test]
 fn a_connection_is_recorded_without_a_grant_or_after_its_server_is_gone() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     let own = ConnectionReport { grant: None, host: String::new(), port: None, ..denied() };
     let gone = ConnectionReport {
         grant: Some(GrantId(*b"gone00000000")),
@@ -179,7 +179,7 @@ fn a_connection_is_recorded_without_a_grant_or_after_its_server_is_gone() {
 
 #[test]
 fn connection_reports_over_a_limit_write_no_record() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     let many = vec![denied(); limits::CONNECTION_REPORTS + 1];
     let host = "x".repeat(limits::HOST_BYTES + 1);
     let long = vec![denied(), ConnectionReport { host, ..denied() }];

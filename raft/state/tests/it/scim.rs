@@ -200,7 +200,7 @@ fn a_change_waits_while_its_author_or_its_approver_is_suspended() {
 
 #[test]
 fn a_refusal_is_stored_until_a_write_for_the_same_user_succeeds() {
-    let mut world = World::of_version(tollbook_state::command::RELEASE_1_1);
+    let mut world = World::newest();
     world.run(vec![configure(true), user(1, 0, "Ann", true)]);
     world.run(vec![refusal(Some(id(1)), "Ann"), refusal(None, "Ben"), refusal(None, "ben")]);
     assert_eq!(world.state.scim_refusals().count(), 2);

@@ -7,7 +7,7 @@ use tollbook_state::{CommandResult, EntryMeta, MemberRole, Payload, State, Topic
 
 #[test]
 fn a_seal_is_alone_in_its_frame_and_names_what_to_sign() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let results = world.run(vec![
         Command::Intent(intent(vec![allow(1, vec![])])),
         Command::Seal,
@@ -82,7 +82,7 @@ fn the_state_digest_is_recorded_before_each_seal_from_version_2() {
 /// state digest exposes the divergence at the next checkpoint.
 #[test]
 fn a_diverged_state_produces_a_different_root_hash() {
-    for (mut world, found) in [(World::hourly(9), false), (World::digesting(), true)] {
+    for (mut world, found) in [(World::of_first_version(9), false), (World::digesting(), true)] {
         world.admit(1, vec![charge(0, 4)]);
         let mut rows = world.rows.clone();
         rows.retain(|key, _| key[0] != b'c');
@@ -148,7 +148,7 @@ fn a_full_entrys_results_point_at_the_right_one_of_its_frames() {
 
 #[test]
 fn an_entry_without_records_writes_no_frame() {
-    let mut world = World::hourly(9);
+    let mut world = World::of_first_version(9);
     let effects = world.entry(Some(Micros(world.clock + 5)), Payload::Blank);
     assert!(effects.frames.is_empty());
     assert_eq!(effects.writes.len(), 1, "the meta row");

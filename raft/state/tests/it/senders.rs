@@ -68,7 +68,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 
 #[test]
 fn a_binding_is_a_recorded_change_of_its_grant() {
-    let mut world = World::of_version(SENDERS);
+    let mut world = World::newest();
     let put = |revision, changed| CommandResult::Put { revision, changed };
     let digest = world.state.configuration_digest();
     assert_eq!(world.one(bind(&["10.0.0.0/8"])), put(2, true));
@@ -84,7 +84,7 @@ fn a_binding_is_a_recorded_change_of_its_grant() {
 
 #[test]
 fn a_proof_is_used_once_even_after_it_is_forgotten() {
-    let mut world = World::of_version(SENDERS);
+    let mut world = World::newest();
     let (until, conflict) =
         (Micros(world.state.now().0 + 60_000_000), CommandResult::Conflict { revision: 0 });
     let results = world.run(vec![use_proof(until), use_proof(until)]);
@@ -97,7 +97,7 @@ fn a_proof_is_used_once_even_after_it_is_forgotten() {
 
 #[test]
 fn an_intent_records_how_its_sender_was_proven() {
-    let mut world = World::of_version(SENDERS);
+    let mut world = World::newest();
     world.one(proven());
     let record = world.of_kind("intent").pop().unwrap();
     let found = ["sender", "certificate", "dpop_key", "receipt_key"].map(|name| &record[name]);

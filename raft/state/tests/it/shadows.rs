@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
-    Command, IntentField, PolicyDigest, SHADOWS, STALE_CHANGES, ShadowCommand, ShadowRule,
-    ShadowRuling,
+    Command, IntentField, PolicyDigest, STALE_CHANGES, ShadowCommand, ShadowRule, ShadowRuling,
 };
 
 use crate::world::{World, allow, call, intent, policy_put};
@@ -31,7 +30,7 @@ fn shadowed(id: u8, digest: PolicyDigest, rules: Vec<ShadowRule>) -> Command {
 }
 
 fn world() -> World {
-    let mut world = World::of_version(SHADOWS);
+    let mut world = World::newest();
     world.one(put("p"));
     world
 }

@@ -166,7 +166,7 @@ fn a_new_definition_replaces_every_version_and_late_reports_are_ignored() {
 
 #[test]
 fn only_news_needs_a_commit() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     see(&mut world, "a");
     let is_news = |version, later| {
         let now = Micros(world.state.now().0 + later);
@@ -198,7 +198,7 @@ fn a_new_version_at_every_handshake_floods_nothing_and_displaces_no_real_version
 
 #[test]
 fn a_change_over_the_budget_is_current_at_once_and_recorded_later() {
-    let mut world = World::of_version(SANDBOX);
+    let mut world = World::newest();
     see(&mut world, "1 2 3 4 5 6 7 8 9 9");
     assert_eq!((&*current(&world), recorded(&world).len()), ("9", 8));
     world.wait(HOUR);

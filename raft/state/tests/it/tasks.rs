@@ -4,7 +4,7 @@ use serde_json::json;
 
 use tollbook_state::State;
 use tollbook_state::command::{
-    CLIENT_VIEWS, CallContext, Command, Handle, IntentField, OAuthCommand, OutcomeField, Status,
+    CallContext, Command, Handle, IntentField, OAuthCommand, OutcomeField, Status,
 };
 
 use crate::world::{GRANT, World, allow, call, ended, intent};
@@ -35,7 +35,7 @@ fn reports(id: u8, end: Status) -> Command {
 }
 
 fn with_task() -> World {
-    let mut world = World::of_version(CLIENT_VIEWS);
+    let mut world = World::newest();
     world.admit(1, Vec::new());
     world.run(vec![Command::HandlesPut { grant: GRANT, handles: vec![TASK] }, started()]);
     world

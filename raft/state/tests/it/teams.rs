@@ -115,7 +115,7 @@ pub(crate) fn namespace_rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, 
 
 #[test]
 fn a_policy_stops_finding_former_marks_once_they_have_expired() {
-    let mut world = World::of_version(RELEASE_1_2);
+    let mut world = World::newest();
     world.accept(vec![restore_namespaces()]);
     for left in [2, 1, 0] {
         assert_eq!(
@@ -209,7 +209,7 @@ fn a_teams_server_needs_a_central_administrator() {
 
 #[test]
 fn no_call_is_admitted_without_the_active_guardrails_and_their_limits_count_apart() {
-    let mut world = World::of_version(RELEASE_1_1);
+    let mut world = World::newest();
     let limits = vec![limit("calls", Window::Hour, Scope::Grant, 2)];
     world.one(Command::PolicyPut(PolicyPut { name: "g".into(), ..policy_put(GUARDRAIL, limits) }));
     world.admit(1, vec![charge(0, 5)]);

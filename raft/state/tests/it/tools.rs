@@ -201,7 +201,7 @@ fn a_call_that_was_decided_before_its_tool_changed_is_stale() {
 
 #[test]
 fn an_endless_first_tool_list_stops_being_trusted() {
-    let mut world = World::of_version(TOOL_CONTROL);
+    let mut world = World::newest();
     world.run(vec![hold(), listed("a", 1, false), listed("b", 2, false)]);
     world.wait(limits::FIRST_LIST_US * 2);
     world.one(listed("c", 3, false));
@@ -213,7 +213,7 @@ fn an_endless_first_tool_list_stops_being_trusted() {
 
 #[test]
 fn an_unsent_call_refunds_only_its_own_label_count() {
-    let mut world = World::of_version(TOOL_CONTROL);
+    let mut world = World::newest();
     world.run(vec![one(1, labelled()), one(2, labelled())]);
     world.wait(HOUR);
     world.one(brought(1, Status::NotSent, 0));
@@ -230,7 +230,7 @@ fn an_unsent_call_refunds_only_its_own_label_count() {
 
 #[test]
 fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
-    let mut world = World::of_version(TOOL_CONTROL);
+    let mut world = World::newest();
     let under = |id, labels: Range<usize>| {
         let labels = labels.map(|number| format!("l{number}").into()).collect();
         one(id, AdmissionControls { labels, ..AdmissionControls::default() })
@@ -251,7 +251,7 @@ fn an_owner_with_256_labels_gets_no_further_one_until_they_run_out() {
 
 #[test]
 fn a_labelled_call_counts_for_later_calls_in_its_batch() {
-    let mut world = World::of_version(TOOL_CONTROL);
+    let mut world = World::newest();
     for (ask, reason) in [(None, None), (Some((60, 1)), Some("batch"))] {
         world.one(controlled(
             vec![allow(1, vec![]), allow(2, vec![])],

@@ -9,8 +9,8 @@ use tollbook_state::command::TeamCommand;
 use tollbook_state::command::{
     AccessCommand, Account, AdminCommand, Command, ConsoleCommand, ExportCommand, IssuerCommand,
     KnownCommand, LockCommand, OAuthCommand, PartCommand, ProposedChange, RELEASE_2_0,
-    RecoveryCommand, STALE_CHANGES, ScimCommand, SenderCommand, ShadowCommand, StaffRole,
-    ToolCommand, TwoPersonMode, UserCommand, VaultCommand,
+    RecoveryCommand, ScimCommand, SenderCommand, ShadowCommand, StaffRole, ToolCommand,
+    TwoPersonMode, UserCommand, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, ApprovalStatus, CommandResult};
 
@@ -86,7 +86,7 @@ fn variant_of(command: &Command) -> String {
 
 #[test]
 fn role_rules_are_found_however_the_json_is_written() {
-    let mut world = World::of_version(STALE_CHANGES);
+    let mut world = World::newest();
     for (text, gives_roles) in [
         (r#"{"roles":[{"role":"reader"}]}"#, true),
         (r#"{"roles":[["administrator",["staff"]]]}"#, true),

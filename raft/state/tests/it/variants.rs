@@ -55,7 +55,7 @@ fn accept(hash: [u8; 32], definition: u8) -> Command {
 
 /// The tool is accepted with the definition 1.
 fn pinned() -> World {
-    let mut world = World::of_version(TOOL_VARIANTS);
+    let mut world = World::newest();
     world.run(vec![hold(), own_list(1)]);
     world
 }
@@ -176,7 +176,7 @@ fn a_restore_takes_over_all_definitions_and_their_callers() {
     let (inventory, tools) =
         (lost.state.tools.inventory(SERVER), lost.state.tools.of_server(SERVER));
     let variants = lost.state.tools.variants(SERVER, "t").unwrap().clone();
-    let mut world = World::of_version(TOOL_VARIANTS);
+    let mut world = World::newest();
     world.run(vec![
         ToolCommand::InventoryRestore(inventory, tools.cloned().collect()).into(),
         ToolCommand::VariantsRestore(variants).into(),

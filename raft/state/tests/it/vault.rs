@@ -187,7 +187,7 @@ fn only_oauth_tokens_may_be_longer_and_only_when_all_nodes_take_them() {
 
 #[test]
 fn an_outcome_names_the_credentials_that_were_sent() {
-    let mut world = World::of_version(VAULT);
+    let mut world = World::newest();
     world.admit(3, vec![charge(0, 1)]);
     let outcome = ended(call(3), Status::Ok);
     let sent = Command::OutcomeSent {

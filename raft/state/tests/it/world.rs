@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use tollbook_audit::{Frame, next_frame};
 use tollbook_state::codec::encode_batch;
+use tollbook_state::command::MAX_CLUSTER_VERSION;
 use tollbook_state::command::{
     Batch, BatchId, CallId, Cause, Charge, Command, DIGESTS, DayKey, Decision, Element, Genesis,
     GrantId, GrantPut, Intent, Join, JoinTokenId, JoinTokenPut, LimitRow, Micros, Outcome,
@@ -81,8 +82,17 @@ impl World {
         world
     }
 
-    /// One limit: `max` calls of the grant each hour.
+    /// The newest cluster version, with one limit: `max` calls of the grant each hour.
     pub(crate) fn hourly(max: u64) -> Self {
+        Self::of_first_version(max).raised_to(MAX_CLUSTER_VERSION)
+    }
+
+    pub(crate) fn newest() -> Self {
+        Self::hourly(9)
+    }
+
+    /// Like `hourly`, in cluster version 1. A node still replays such entries.
+    pub(crate) fn of_first_version(max: u64) -> Self {
         Self::with_limits(vec![limit("calls", Window::Hour, Scope::Grant, max)])
     }
 
@@ -93,15 +103,17 @@ impl World {
 
     /// Like `hourly(9)`, in a cluster of this version whose only member is node 1.
     pub(crate) fn of_version(version: u16) -> Self {
-        let mut world = Self::hourly(9);
-        world.membership(&members(&[1]));
-        let (software, start, speaks) = (String::new(), 1, version);
-        let results = world.run(vec![
-            Command::NodeStart { software, start, speaks },
+        Self::of_first_version(9).raised_to(version)
+    }
+
+    fn raised_to(mut self, version: u16) -> Self {
+        self.membership(&members(&[1]));
+        let results = self.run(vec![
+            Command::NodeStart { software: String::new(), start: 1, speaks: version },
             Command::Version { version },
         ]);
         assert!(matches!(results[1], CommandResult::Put { changed: true, .. }));
-        world
+        self
     }
 
     pub(crate) fn wait(&mut self, us: u64) {
