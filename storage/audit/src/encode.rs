@@ -7,11 +7,10 @@
 
 use alloc::vec::Vec;
 
+use tollbook_text::Micros;
+
 use crate::hex;
-use crate::limits::{ARGUMENTS_MAX, ID_BYTES_MAX, INTEGER_MAX, RECORD_BYTES_MAX, WINDOW_BYTES_MAX};
-use crate::record::{
-    Common, Member, Micros, Record, RecordVersion, RecordedDecision, RecordedPayload, Reservation,
-};
+use crate::limits::{ID_BYTES_MAX, INTEGER_MAX};
 
 /// Marks the end of a truncated string.
 pub(crate) const CUT: &str = "…";
@@ -55,33 +54,6 @@ pub(crate) fn plain_prefix(bytes: &[u8]) -> usize {
     length
 }
 
-impl Record<'_> {
-    /// Appends the record's bytes to `out`: the same bytes on every replica, at most
-    /// `RECORD_BYTES_MAX` of them, whatever the record holds.
-    ///
-    /// # Panics
-    /// Never: the fields are cut to fit, which the tests show for every kind.
-    pub fn encode(&self, common: &Common<'_>, out: &mut Vec<u8>) {
-        let start = out.len();
-        let mut writer = RecordWriter { out };
-        writer.begin(self.kind(), common);
-        if let Self::Intent(intent) = self {
-            let fields = writer.out.len();
-            intent.with_arguments(ARGUMENTS_MAX).write(&mut writer);
-            // If nearly all fields are at their limits, they exceed a record. It then has only its
-            // first argument key, and the commitment to all arguments.
-            if writer.out.len() - start >= RECORD_BYTES_MAX {
-                writer.out.truncate(fields);
-                intent.with_arguments(1).write(&mut writer);
-            }
-        } else {
-            self.write_fields(&mut writer);
-        }
-        writer.out.push(b'}');
-        assert!(out.len() - start <= RECORD_BYTES_MAX, "field limits add up to less");
-    }
-}
-
 fn is_plain(text: &str) -> bool {
     // Without an early exit, the compiler checks many bytes at once.
     text.bytes().fold(true, |is_plain, byte| {
@@ -115,7 +87,7 @@ pub(crate) trait WriteFields: Copy {
 }
 
 /// The limits of the strings of a list's item, in their order.
-type ItemLimits<'l> = core::slice::Iter<'l, usize>;
+pub(crate) type ItemLimits<'l> = core::slice::Iter<'l, usize>;
 
 pub(crate) trait WriteItem {
     fn write_item(&self, writer: &mut RecordWriter<'_>, limits: &mut ItemLimits<'_>);
@@ -161,20 +133,8 @@ impl<A: WriteItem, B: WriteItem, C: WriteItem> WriteItem for (A, B, C) {
     }
 }
 
-impl WriteItem for Member<'_> {
-    fn write_item(&self, writer: &mut RecordWriter<'_>, limits: &mut ItemLimits<'_>) {
-        (self.node, self.role, self.key).write_item(writer, limits);
-    }
-}
-
-impl WriteItem for Reservation<'_> {
-    fn write_item(&self, writer: &mut RecordWriter<'_>, _: &mut ItemLimits<'_>) {
-        writer.value_object(self);
-    }
-}
-
 pub(crate) struct RecordWriter<'o> {
-    out: &'o mut Vec<u8>,
+    pub(crate) out: &'o mut Vec<u8>,
 }
 
 /// The types of field; `record::declaration` describes them.
@@ -301,65 +261,18 @@ impl RecordWriter<'_> {
             self.text(key, &hex(ciphertext), limit);
         }
     }
-
-    pub(crate) fn decision(&mut self, key: &str, decision: RecordedDecision<'_>) {
-        match decision {
-            RecordedDecision::Allow => self.text(key, "allow", ID_BYTES_MAX),
-            RecordedDecision::Deny(denial) => {
-                self.text(key, "deny", ID_BYTES_MAX);
-                denial.write(self);
-            }
-        }
-    }
-
-    pub(crate) fn payload(
-        &mut self,
-        [key, missing_key]: [&str; 2],
-        payload: Option<RecordedPayload<'_>>,
-    ) {
-        match payload {
-            Some(RecordedPayload::Stored(stored)) => {
-                self.key(key);
-                self.out.extend_from_slice(b"{\"file\":");
-                self.value_integer(stored.file);
-                self.integer("at", stored.at);
-                self.small("bytes", stored.bytes);
-                let mut digits = [0; 32];
-                let hash = base16ct::lower::encode_str(&stored.hash, &mut digits);
-                self.text("hash", hash.unwrap_or_default(), ID_BYTES_MAX);
-                self.out.push(b'}');
-            }
-            Some(RecordedPayload::Missing(why)) => self.text(missing_key, why, WINDOW_BYTES_MAX),
-            None => {}
-        }
-    }
 }
 
 impl RecordWriter<'_> {
-    fn begin(&mut self, kind: &str, common: &Common<'_>) {
-        let version = match common.version {
-            RecordVersion::One => b'1',
-            RecordVersion::Two => b'2',
-        };
-        self.out.extend_from_slice(b"{\"v\":");
-        self.out.push(version);
-        self.out.extend_from_slice(b",\"k\":\"");
-        self.out.extend_from_slice(kind.as_bytes());
-        self.out.push(b'"');
-        self.optional_text("call", common.call, ID_BYTES_MAX);
-        self.integer("t", common.t.0);
-        self.integer("node", u64::from(common.node));
-    }
-
     /// Inlined with its callers, so that a constant name is stored without a call to copy it.
     #[inline]
-    fn key(&mut self, name: &str) {
+    pub(crate) fn key(&mut self, name: &str) {
         self.out.extend_from_slice(b",\"");
         self.out.extend_from_slice(name.as_bytes());
         self.out.extend_from_slice(b"\":");
     }
 
-    fn value_object(&mut self, fields: &impl WriteFields) {
+    pub(crate) fn value_object(&mut self, fields: &impl WriteFields) {
         let start = self.out.len();
         fields.write(self);
         // The comma before the first field becomes the opening brace.
@@ -369,7 +282,7 @@ impl RecordWriter<'_> {
         self.out.push(b'}');
     }
 
-    fn value_integer(&mut self, value: u64) {
+    pub(crate) fn value_integer(&mut self, value: u64) {
         let quoted = value > INTEGER_MAX;
         if quoted {
             self.out.push(b'"');

@@ -17,6 +17,7 @@ pub mod check;
 mod chunks;
 pub mod commitment;
 pub mod continuity;
+mod decode;
 #[cfg(feature = "std")]
 pub mod dir;
 pub mod disclosure;

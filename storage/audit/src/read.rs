@@ -1,28 +1,18 @@
 //! The strict record parser: it accepts only what the encoder can write. It rejects a field that is
 //! out of order, repeated, missing, unknown or of another type, a non-canonical number or
 //! character, and trailing bytes. From version 2 on, unknown fields and kinds are allowed: see
-//! `newer`.
+//! `decode::newer`.
 
 mod calls;
-mod cursor;
 #[cfg(feature = "std")]
 pub mod fields;
-mod newer;
-mod values;
-
-use alloc::borrow::Cow;
-use alloc::string::String;
-use core::fmt;
 
 pub use self::calls::{CallRecord, IntentView, OutcomeView};
-pub(crate) use self::cursor::RecordCursor;
-use self::cursor::unescape;
-use self::newer::UnknownFieldState;
-pub(crate) use self::values::ReadFields;
-pub use self::values::{
-    ParsedDecision, ParsedPair, ParsedPayload, ParsedSealed, ParsedTriple, RecordList, RecordString,
-};
 use crate::commitment::{ARGUMENTS, PARAMS, REPLY};
+pub use crate::decode::{
+    ParsedPair, ParsedSealed, ParsedTriple, RecordError, RecordList, RecordString, RecordText,
+};
+use crate::decode::{ReadFields as _, RecordCursor, UnknownFieldState};
 use crate::limits::RECORD_BYTES_MAX;
 pub use crate::record::RecordKind;
 use crate::record::{
@@ -31,44 +21,8 @@ use crate::record::{
     ParsedList, ParsedNode, ParsedOutcome, ParsedPolicy, ParsedPrune, ParsedRefusals, ParsedSeal,
     PayloadRef,
 };
+pub use crate::record::{ParsedDecision, ParsedPayload};
 use crate::unhex;
-
-/// A string of a record, still escaped. The encoding is canonical, so equal texts are equal bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RecordText<'a>(pub &'a str);
-
-impl<'a> RecordText<'a> {
-    /// The text as written in the record, without quotes.
-    #[must_use]
-    pub const fn raw(self) -> &'a str {
-        self.0
-    }
-
-    /// The text with its escapes decoded.
-    #[must_use]
-    pub fn decode(self) -> Cow<'a, str> {
-        if !self.0.contains('\\') {
-            return Cow::Borrowed(self.0);
-        }
-        let mut out = String::with_capacity(self.0.len());
-        let mut rest = self.0;
-        while let Some(at) = rest.find('\\') {
-            let (plain, escape) = rest.split_at_checked(at).unwrap_or((rest, ""));
-            out.push_str(plain);
-            let (c, length) = unescape(escape).unwrap_or(('\u{fffd}', escape.len()));
-            out.push(c);
-            rest = escape.get(length..).unwrap_or("");
-        }
-        out.push_str(rest);
-        Cow::Owned(out)
-    }
-}
-
-impl PartialEq<str> for RecordText<'_> {
-    fn eq(&self, other: &str) -> bool {
-        self.decode() == other
-    }
-}
 
 /// The decision in an intent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,56 +140,6 @@ pub struct SealView<'a> {
     pub config_epoch: u32,
     pub previous: Option<RecordText<'a>>,
 }
-
-/// Why bytes are not a record. Alphabetical.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RecordError {
-    /// A field is missing, has the wrong type, or is out of order.
-    Field {
-        /// The expected field.
-        name: &'static str,
-        /// The byte offset in the record.
-        at: usize,
-    },
-    /// A kind that this reader does not know.
-    Kind,
-    /// Not UTF-8, too long, or not the beginning of a record.
-    Syntax,
-    /// Something follows the last field.
-    Trailing {
-        /// The byte offset in the record.
-        at: usize,
-    },
-    /// A version that this reader does not know.
-    Version,
-}
-
-impl RecordError {
-    /// Whether a newer version may have written the record.
-    #[must_use]
-    pub const fn is_unsupported(self) -> bool {
-        match self {
-            Self::Kind | Self::Version => true,
-            Self::Field { .. } | Self::Syntax | Self::Trailing { .. } => false,
-        }
-    }
-}
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Field { name, at } => {
-                write!(f, "field `{name}` is missing or has the wrong type at byte {at}")
-            }
-            Self::Kind => f.write_str("a kind that this version does not know"),
-            Self::Syntax => f.write_str("not a record"),
-            Self::Trailing { at } => write!(f, "something follows the last field at byte {at}"),
-            Self::Version => f.write_str("a record version that this version does not know"),
-        }
-    }
-}
-
-impl core::error::Error for RecordError {}
 
 impl RecordKind {
     /// Whether a record is of this kind. Checks only its prefix, so the log must be known to be
@@ -478,6 +382,6 @@ fn kind(c: &mut RecordCursor<'_>) -> Result<RecordKind, RecordError> {
         return Err(RecordError::Kind);
     }
     let kind = kind.unwrap_or(RecordKind::Newer);
-    c.newer = Some(UnknownFieldState::of(kind));
+    c.newer = Some(UnknownFieldState::of(kind.is_field()));
     Ok(kind)
 }

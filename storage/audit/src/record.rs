@@ -10,14 +10,16 @@ mod cluster;
 pub(crate) mod declaration;
 mod servers;
 
+use alloc::vec::Vec;
+
 pub use self::calls::{
     Approval, DeniedCalls, DenyAuth, HOOK_CAUSE, IntentRecord, ListRecord, NOT_REPORTED_CAUSE,
-    OutcomeRecord, ParsedApproval, ParsedChecks, ParsedContext, ParsedDenial, ParsedDeniedCalls,
-    ParsedDenyAuth, ParsedInputs, ParsedInspection, ParsedIntent, ParsedList, ParsedOutcome,
-    ParsedPolicy, ParsedRefusals, ParsedReservation, ParsedSender, ParsedShadow, ParsedWorkload,
-    PayloadRef, PolicyRef, RecordedChecks, RecordedContext, RecordedDecision, RecordedDenial,
-    RecordedInputs, RecordedPayload, RecordedSender, RecordedWorkload, RefusedRecord,
-    ReplyInspection, Reservation, ShadowDecision,
+    OutcomeRecord, ParsedApproval, ParsedChecks, ParsedContext, ParsedDecision, ParsedDenial,
+    ParsedDeniedCalls, ParsedDenyAuth, ParsedInputs, ParsedInspection, ParsedIntent, ParsedList,
+    ParsedOutcome, ParsedPayload, ParsedPolicy, ParsedRefusals, ParsedReservation, ParsedSender,
+    ParsedShadow, ParsedWorkload, PayloadRef, PolicyRef, RecordedChecks, RecordedContext,
+    RecordedDecision, RecordedDenial, RecordedInputs, RecordedPayload, RecordedSender,
+    RecordedWorkload, RefusedRecord, ReplyInspection, Reservation, ShadowDecision,
 };
 pub use self::changes::{
     Access, AdminRecord, BaselineRecord, EraseRecord, ParsedAccess, ParsedAdmin, ParsedBaseline,
@@ -33,6 +35,8 @@ pub use self::servers::{
     ConnectionRecord, Manifest, ManifestTool, ParsedConnection, ParsedManifest, ParsedManifestTool,
     ParsedPackage, ParsedSoftware, RecordedPackage, SoftwareRecord,
 };
+use crate::encode::{RecordWriter, WriteFields as _};
+use crate::limits::{ARGUMENTS_MAX, ID_BYTES_MAX, RECORD_BYTES_MAX};
 
 pub use tollbook_text::Micros;
 
@@ -83,4 +87,48 @@ records! {
     Software = "software": SoftwareRecord<'a> => ParsedSoftware,
     State = "state": StateRecord<'a> => ParsedState,
     Text = "text": TextRecord<'a> => ParsedText,
+}
+
+impl Record<'_> {
+    /// Appends the record's bytes to `out`: the same bytes on every replica, at most
+    /// `RECORD_BYTES_MAX` of them, whatever the record holds.
+    ///
+    /// # Panics
+    /// Never: the fields are cut to fit, which the tests show for every kind.
+    pub fn encode(&self, common: &Common<'_>, out: &mut Vec<u8>) {
+        let start = out.len();
+        let mut writer = RecordWriter { out };
+        writer.begin(self.kind(), common);
+        if let Self::Intent(intent) = self {
+            let fields = writer.out.len();
+            intent.with_arguments(ARGUMENTS_MAX).write(&mut writer);
+            // If nearly all fields are at their limits, they exceed a record. It then has only its
+            // first argument key, and the commitment to all arguments.
+            if writer.out.len() - start >= RECORD_BYTES_MAX {
+                writer.out.truncate(fields);
+                intent.with_arguments(1).write(&mut writer);
+            }
+        } else {
+            self.write_fields(&mut writer);
+        }
+        writer.out.push(b'}');
+        assert!(out.len() - start <= RECORD_BYTES_MAX, "field limits add up to less");
+    }
+}
+
+impl RecordWriter<'_> {
+    fn begin(&mut self, kind: &str, common: &Common<'_>) {
+        let version = match common.version {
+            RecordVersion::One => b'1',
+            RecordVersion::Two => b'2',
+        };
+        self.out.extend_from_slice(b"{\"v\":");
+        self.out.push(version);
+        self.out.extend_from_slice(b",\"k\":\"");
+        self.out.extend_from_slice(kind.as_bytes());
+        self.out.push(b'"');
+        self.optional_text("call", common.call, ID_BYTES_MAX);
+        self.integer("t", common.t.0);
+        self.integer("node", u64::from(common.node));
+    }
 }

@@ -4,10 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Deref;
 
-use super::values::{ParsedDecision, ReadFields, ReadItem as _, RecordString};
 use super::{RecordError, RecordKind, begin, finish};
+use crate::decode::{ReadFields, ReadItem as _, RecordString};
 use crate::encode::CUT;
 use crate::execution::{Execution, OutcomeCause, frees_approval_and_marks};
+use crate::record::ParsedDecision;
 use crate::record::{ParsedDenial, ParsedIntent, ParsedOutcome};
 
 /// A record about a call. It dereferences to the fields of its kind.

@@ -1,7 +1,9 @@
 //! The records about calls and other requests of clients.
 
 use super::declaration::{TextPair, fields};
-use crate::encode::first_items;
+use crate::decode::{FieldResult, Key, ReadFields as _, ReadItem, RecordCursor, RecordError};
+use crate::decode::{ParsedPair, RecordString};
+use crate::encode::{ItemLimits, RecordWriter, WriteFields as _, WriteItem, first_items};
 use crate::limits::{
     ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CHECK_REASON_BYTES_MAX, CHECKS_MAX, CLAIMS_BYTES_MAX,
     CLEAR_BYTES_MAX, CLEAR_MAX, CREDENTIALS_MAX, FIELD_BYTES_MAX, FINDS_MAX, GROUPS_BYTES_MAX,
@@ -9,7 +11,6 @@ use crate::limits::{
     NAME_BYTES_MAX, POINTER_BYTES_MAX, RESERVATIONS_MAX, SHORT_BYTES_MAX, TEXT_BYTES_MAX,
     WINDOW_BYTES_MAX,
 };
-use crate::read::{ParsedPair, RecordString};
 
 fields! {
     /// The decision on one call. If the call is allowed, this is recorded before it is forwarded.
@@ -445,5 +446,106 @@ fields! {
     } from version 2 {
         /// The caller, if a trusted issuer has signed the rejected token.
         workload: optional_group<RecordedWorkload<'a>, ParsedWorkload<'a>>,
+    }
+}
+
+/// The `verdict` of an intent.
+#[derive(Clone, Debug)]
+pub enum ParsedDecision<'a> {
+    Allow,
+    Deny(ParsedDenial<'a>),
+}
+
+/// Where a payload is, or why it was not stored. It has neither if capture was off.
+#[derive(Clone, Debug)]
+pub struct ParsedPayload<'a> {
+    pub stored: Option<PayloadRef>,
+    pub missing: Option<RecordString<'a>>,
+}
+
+impl<'a> ReadItem<'a> for ParsedReservation<'a> {
+    fn read_item(cursor: &mut RecordCursor<'a>) -> Option<Self> {
+        cursor.declared_object()
+    }
+}
+
+impl WriteItem for Reservation<'_> {
+    fn write_item(&self, writer: &mut RecordWriter<'_>, _: &mut ItemLimits<'_>) {
+        writer.value_object(self);
+    }
+}
+
+/// The types of field that only the records of calls have.
+impl RecordWriter<'_> {
+    pub(crate) fn decision(&mut self, key: &str, decision: RecordedDecision<'_>) {
+        match decision {
+            RecordedDecision::Allow => self.text(key, "allow", ID_BYTES_MAX),
+            RecordedDecision::Deny(denial) => {
+                self.text(key, "deny", ID_BYTES_MAX);
+                denial.write(self);
+            }
+        }
+    }
+
+    pub(crate) fn payload(
+        &mut self,
+        [key, missing_key]: [&str; 2],
+        payload: Option<RecordedPayload<'_>>,
+    ) {
+        match payload {
+            Some(RecordedPayload::Stored(stored)) => {
+                self.key(key);
+                self.out.extend_from_slice(b"{\"file\":");
+                self.value_integer(stored.file);
+                self.integer("at", stored.at);
+                self.small("bytes", stored.bytes);
+                let mut digits = [0; 32];
+                let hash = base16ct::lower::encode_str(&stored.hash, &mut digits);
+                self.text("hash", hash.unwrap_or_default(), ID_BYTES_MAX);
+                self.out.push(b'}');
+            }
+            Some(RecordedPayload::Missing(why)) => self.text(missing_key, why, WINDOW_BYTES_MAX),
+            None => {}
+        }
+    }
+}
+
+impl<'a> RecordCursor<'a> {
+    #[inline(always)]
+    pub(crate) fn decision(&mut self, key: Key) -> FieldResult<ParsedDecision<'a>> {
+        let at = self.at();
+        match self.raw_text(key)?.raw() {
+            "allow" => Ok(ParsedDecision::Allow),
+            "deny" => {
+                self.add_known_fields(ParsedDenial::is_field);
+                ParsedDenial::read(self).map(ParsedDecision::Deny)
+            }
+            _ => Err(RecordError::Field { name: key, at }),
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn payload(
+        &mut self,
+        [key, missing_key]: [Key; 2],
+    ) -> FieldResult<ParsedPayload<'a>> {
+        let is_field = |name: &str| matches!(name, "file" | "at" | "bytes" | "hash");
+        Ok(ParsedPayload {
+            stored: self.optional(key, |it| it.value_object(is_field, Self::payload_reference))?,
+            missing: self.optional(missing_key, RecordString::read_item)?,
+        })
+    }
+
+    fn payload_reference(&mut self) -> Option<PayloadRef> {
+        let file = self.integer("file").ok()?;
+        let at = self.integer("at").ok()?;
+        let bytes = self.small("bytes").ok()?;
+        // Verifiers accept any string as a hash. Unless it is 32 hex digits, it matches nothing.
+        let mut hash = [0; 16];
+        let decoded = base16ct::lower::decode(self.raw_text("hash").ok()?.raw(), &mut hash);
+        if decoded.map(<[u8]>::len) != Ok(16) {
+            hash = [0; 16];
+        }
+        Some(PayloadRef { file, at, bytes, hash })
     }
 }

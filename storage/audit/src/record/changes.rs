@@ -5,11 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::declaration::{TextPair, fields};
+use crate::decode::{ParsedPair, ParsedTriple};
 use crate::limits::{
     CHUNK_BYTES_MAX, FIELD_BYTES_MAX, FIELDS_MAX, ID_BYTES_MAX, NAME_BYTES_MAX, TEXT_BYTES_MAX,
     WINDOW_BYTES_MAX,
 };
-use crate::read::{ParsedPair, ParsedTriple};
 
 fields! {
     /// A change to a grant, policy, server or join token, or another administrative action.

@@ -1,14 +1,14 @@
 //! The records about the cluster and the audit log itself.
 
 use super::declaration::fields;
-use crate::encode::{RecordWriter, WriteFields};
+use crate::decode::RecordString;
+use crate::decode::{ReadFields, RecordCursor, RecordError};
+use crate::encode::{ItemLimits, RecordWriter, WriteFields, WriteItem};
 use crate::hex;
 use crate::limits::{
     CENSUS_MAX, ID_BYTES_MAX, MEMBERS_MAX, NAME_BYTES_MAX, TEXT_BYTES_MAX, UNUSED_BYTES_MAX,
     UNUSED_MAX, WINDOW_BYTES_MAX,
 };
-use crate::read::RecordString;
-use crate::read::{ReadFields, RecordCursor, RecordError};
 
 fields! {
     /// The first record, which identifies the log.
@@ -210,5 +210,11 @@ impl ReadFields<'_> for ParsedNode {
             }
         }
         Ok(node)
+    }
+}
+
+impl WriteItem for Member<'_> {
+    fn write_item(&self, writer: &mut RecordWriter<'_>, limits: &mut ItemLimits<'_>) {
+        (self.node, self.role, self.key).write_item(writer, limits);
     }
 }

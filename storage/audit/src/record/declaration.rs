@@ -28,8 +28,8 @@ macro_rules! written_type {
     (optional_text) => { Option<&'a str> };
     (port) => { Option<u16> };
     (sealed) => { Option<(&'a [u8; 32], &'a [u8])> };
-    (decision) => { $crate::record::RecordedDecision<'a> };
-    (payload) => { Option<$crate::record::RecordedPayload<'a>> };
+    (decision) => { RecordedDecision<'a> };
+    (payload) => { Option<RecordedPayload<'a>> };
     (list $item:ty) => { &'a [$item] };
     (cut_list $item:ty) => { &'a [$item] };
     (group $fields:ty) => { $fields };
@@ -40,21 +40,21 @@ macro_rules! written_type {
 
 /// The Rust type of a field after it is parsed.
 macro_rules! parsed_type {
-    (text) => { $crate::read::RecordString<'a> };
-    (group_text) => { Option<$crate::read::RecordString<'a>> };
-    (optional_text) => { Option<$crate::read::RecordString<'a>> };
+    (text) => { $crate::decode::RecordString<'a> };
+    (group_text) => { Option<$crate::decode::RecordString<'a>> };
+    (optional_text) => { Option<$crate::decode::RecordString<'a>> };
     (integer) => { u64 };
     (count) => { u64 };
     (small) => { u32 };
     (port) => { Option<u32> };
-    (time) => { $crate::record::Micros };
+    (time) => { tollbook_text::Micros };
     (boolean) => { bool };
     (flag) => { bool };
-    (sealed) => { $crate::read::ParsedSealed<'a> };
-    (decision) => { $crate::read::ParsedDecision<'a> };
-    (payload) => { $crate::read::ParsedPayload<'a> };
-    (list $item:ty) => { $crate::read::RecordList<'a, $item> };
-    (cut_list $item:ty) => { $crate::read::RecordList<'a, $item> };
+    (sealed) => { $crate::decode::ParsedSealed<'a> };
+    (decision) => { ParsedDecision<'a> };
+    (payload) => { ParsedPayload<'a> };
+    (list $item:ty) => { $crate::decode::RecordList<'a, $item> };
+    (cut_list $item:ty) => { $crate::decode::RecordList<'a, $item> };
     (group $fields:ty) => { $fields };
     (optional_group $fields:ty) => { $fields };
     (optional_object $fields:ty) => { Option<$fields> };
@@ -135,7 +135,7 @@ macro_rules! fields {
             )*)*}
         }
 
-        impl<'a> $crate::read::ReadFields<'a> for $parsed $(<$a>)? {
+        impl<'a> $crate::decode::ReadFields<'a> for $parsed $(<$a>)? {
             fn is_field(name: &str) -> bool {
                 use $crate::record::declaration::{is_key, key};
                 $($(is_key!(name, key!($type $field $($key)?), $type $($parsed_part)?) ||)*)* false
@@ -143,11 +143,11 @@ macro_rules! fields {
 
             #[inline]
             fn read(
-                cursor: &mut $crate::read::RecordCursor<'a>,
-            ) -> Result<Self, $crate::read::RecordError> {
+                cursor: &mut $crate::decode::RecordCursor<'a>,
+            ) -> Result<Self, $crate::decode::RecordError> {
                 $(
                     // A record of version 1 has no later fields, so they are read from no text.
-                    let $empty = &mut $crate::read::RecordCursor::new("");
+                    let $empty = &mut $crate::decode::RecordCursor::new("");
                     let $cursor = &mut *cursor;
                     let source = $source;
                     $(
@@ -220,7 +220,7 @@ macro_rules! records {
 
             /// Tells whether a key is one of this kind's own.
             pub(crate) fn is_field(self) -> fn(&str) -> bool {
-                use $crate::read::ReadFields as _;
+                use $crate::decode::ReadFields as _;
                 match self {
                     $(Self::$kind => $parsed::is_field,)*
                     Self::Newer => |name| matches!(name, "gs" | "grant"),
@@ -230,9 +230,9 @@ macro_rules! records {
             /// Checks the fields of this kind, and discards them.
             pub(crate) fn check_fields(
                 self,
-                cursor: &mut $crate::read::RecordCursor<'_>,
-            ) -> Result<(), $crate::read::RecordError> {
-                use $crate::read::ReadFields as _;
+                cursor: &mut $crate::decode::RecordCursor<'_>,
+            ) -> Result<(), $crate::decode::RecordError> {
+                use $crate::decode::ReadFields as _;
                 match self {
                     $(Self::$kind => $parsed::read(cursor).map(drop),)*
                     Self::Newer => Ok(()),

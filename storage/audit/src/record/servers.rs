@@ -1,8 +1,8 @@
 //! The records about what upstream servers offer and run, and where stdio servers connect.
 
 use super::declaration::fields;
+use crate::decode::RecordString;
 use crate::limits::{FINDS_MAX, ID_BYTES_MAX, NAME_BYTES_MAX, TEXT_BYTES_MAX, WINDOW_BYTES_MAX};
-use crate::read::RecordString;
 
 fields! {
     /// A server's list of tools has changed.

@@ -192,9 +192,10 @@ impl QuotaLedger {
     fn find(
         &mut self,
         intent: &CheckedIntent<'_>,
-        (scope, window, counter): (&str, &str, &str),
+        names: (&str, &str, &str),
         window_start: u64,
     ) -> CounterWindow {
+        let (scope, window, counter) = names;
         let owner = match (scope, &intent.owner, &intent.policy) {
             ("owner", Some(owner), _) => CounterOwner::User(owner),
             ("owner", None, _) => CounterOwner::Other(scope, intent.token_holder()),

@@ -9,8 +9,10 @@ use tollbook_evidence::calls::{ArgumentFilter, CallFilter, CallQuery, CallsError
 
 use self::log::{HOUR, PlainField, START, TestLog, call_id, query, run};
 
-const ALLOW: &str = r#""allow""#;
-const DENY: &str = r#""deny","rule":"/default","message":"No.""#;
+const ALLOW: &str = r#""allow","grant_revision":1,"server_revision":1"#;
+const PAYLOAD: &str = r#""payload":{"file":0,"at":0,"bytes":0,"hash":""}"#;
+const DENY: &str =
+    r#""deny","rule":"/default","message":"No.","grant_revision":1,"server_revision":1"#;
 
 fn filter(fields: serde_json::Value) -> CallFilter {
     serde_json::from_value(fields).unwrap()
@@ -143,7 +145,7 @@ fn a_call_has_the_approvals_of_its_own_request() {
             format!(r#""grant":"{grant}","request":"r1","person":"{user}","decision":"approve""#);
         log.record("approval", &first, &fields);
     }
-    let second = log.intent("ann", "pay", r#""allow","request":"r1""#);
+    let second = log.intent("ann", "pay", &format!(r#"{ALLOW},"request":"r1""#));
     for (call, used_by) in [(&first, Some(&second)), (&second, None)] {
         let mut query = query(filter(json!({"call": call})));
         query.approvals = true;
@@ -157,13 +159,13 @@ fn a_call_has_the_approvals_of_its_own_request() {
 #[test]
 fn an_argument_filter_counts_the_calls_that_it_cannot_compare() {
     let mut log = TestLog::new();
-    let stored = |plain: &str| format!(r#""allow","payload":{{}},"plain":{}"#, json!(plain));
+    let stored = |plain: &str| format!(r#"{ALLOW},{PAYLOAD},"plain":{}"#, json!(plain));
     let large = log.intent("ann", "pay", &stored("{\n\"amount\": 12000}"));
-    log.outcome(&large, "ok", r#","payload":{},"plain":"not json""#);
+    log.outcome(&large, "ok", &format!(r#",{PAYLOAD},"plain":"not json""#));
     log.intent("ann", "pay", &stored(r#"{"amount":5}"#));
-    log.intent("ann", "pay", r#""allow","payload":{}"#);
-    log.intent("ann", "pay", r#""allow","payload_missing":"too_large""#);
-    log.intent("ann", "pay", r#""allow","argument_keys":["amount"]"#);
+    log.intent("ann", "pay", &format!("{ALLOW},{PAYLOAD}"));
+    log.intent("ann", "pay", &format!(r#"{ALLOW},"payload_missing":"too_large""#));
+    log.intent("ann", "pay", &format!(r#"{ALLOW},"argument_keys":["amount"]"#));
     log.intent("ann", "pay", ALLOW);
     let mut query = CallQuery { arguments: true, results: true, ..CallQuery::default() };
     let (rows, _) = run(log.open(), &query).unwrap();

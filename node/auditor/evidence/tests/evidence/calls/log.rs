@@ -88,8 +88,9 @@ impl TestLog {
     /// `rest` begins with the value of `verdict`.
     pub(crate) fn intent_as(&mut self, call: &str, user: &str, tool: &str, rest: &str) {
         let fields = format!(
-            "\"grant\":\"id-{user}\",\"label\":\"{user}-bot\",\"owner\":\"{user}@example.com\",\
-                 \"client\":\"c\",\"server\":\"sid\",\"server_name\":\"shop\",\
+            "\"gs\":1,\"grant\":\"id-{user}\",\"label\":\"{user}-bot\",\
+                 \"owner\":\"{user}@example.com\",\"client\":\"c\",\
+                 \"server\":\"sid\",\"server_name\":\"shop\",\
                  \"method\":\"tools/call\",\"tool\":\"{tool}\",\"verdict\":{rest}"
         );
         self.record("intent", call, &fields);
@@ -102,7 +103,8 @@ impl TestLog {
     }
 
     pub(crate) fn outcome(&mut self, call: &str, status: &str, rest: &str) {
-        let fields = format!(r#""grant":"g","status":"{status}","bytes":9,"duration_us":5{rest}"#);
+        let fields =
+            format!(r#""gs":1,"grant":"g","status":"{status}","bytes":9,"duration_us":5{rest}"#);
         self.record("outcome", call, &fields);
     }
 

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::ops::Deref;
 
+use tollbook_text::Micros;
+
 use super::cursor::RecordCursor;
 use super::newer::UnknownFieldState;
-use super::{RecordError, RecordKind, RecordText};
-use crate::record::{Micros, ParsedDenial, ParsedReservation, PayloadRef};
+use super::{RecordError, RecordText};
 
 /// A record or a part of one, as `fields!` declares it.
 pub(crate) trait ReadFields<'a>: Sized {
@@ -47,25 +48,11 @@ impl From<RecordString<'_>> for String {
 pub type ParsedPair<'a> = (RecordString<'a>, RecordString<'a>);
 pub type ParsedTriple<'a> = (RecordString<'a>, RecordString<'a>, RecordString<'a>);
 
-/// The `verdict` of an intent.
-#[derive(Clone, Debug)]
-pub enum ParsedDecision<'a> {
-    Allow,
-    Deny(ParsedDenial<'a>),
-}
-
 /// A ciphertext in hex, and the commitment to its plaintext.
 #[derive(Clone, Copy, Debug)]
 pub struct ParsedSealed<'a> {
     pub commitment: Option<RecordText<'a>>,
     pub ciphertext: Option<RecordText<'a>>,
-}
-
-/// Where a payload is, or why it was not stored. It has neither if capture was off.
-#[derive(Clone, Debug)]
-pub struct ParsedPayload<'a> {
-    pub stored: Option<PayloadRef>,
-    pub missing: Option<RecordString<'a>>,
 }
 
 /// A valid list. Its items are parsed again when they are asked for, so that verifying a record
@@ -89,7 +76,7 @@ impl<'a, T: ReadItem<'a>> RecordList<'a, T> {
     pub fn iter(&self) -> impl Iterator<Item = T> + use<'a, T> {
         let mut cursor = RecordCursor::new(self.items);
         // An object in the list may have unknown fields.
-        cursor.newer = Some(UnknownFieldState::of(RecordKind::Newer));
+        cursor.newer = Some(UnknownFieldState::of(|_| false));
         (0..self.len).map_while(move |_| {
             let item = T::read_item(&mut cursor);
             cursor.literal(",");
@@ -160,19 +147,13 @@ impl<'a, A: ReadItem<'a>, B: ReadItem<'a>, C: ReadItem<'a>> ReadItem<'a> for (A,
     }
 }
 
-impl<'a> ReadItem<'a> for ParsedReservation<'a> {
-    fn read_item(cursor: &mut RecordCursor<'a>) -> Option<Self> {
-        cursor.declared_object()
-    }
-}
-
-type Key = &'static str;
-type Parsed<T> = Result<T, RecordError>;
+pub(crate) type Key = &'static str;
+pub(crate) type FieldResult<T> = Result<T, RecordError>;
 
 /// These methods are inlined, so that keys are compared as constants.
 impl<'a> RecordCursor<'a> {
     #[inline(always)]
-    pub(crate) fn text(&mut self, key: Key, _limit: usize) -> Parsed<RecordString<'a>> {
+    pub(crate) fn text(&mut self, key: Key, _limit: usize) -> FieldResult<RecordString<'a>> {
         self.field(key, RecordString::read_item)
     }
 
@@ -181,7 +162,7 @@ impl<'a> RecordCursor<'a> {
         &mut self,
         key: Key,
         _limit: usize,
-    ) -> Parsed<Option<RecordString<'a>>> {
+    ) -> FieldResult<Option<RecordString<'a>>> {
         self.optional(key, RecordString::read_item)
     }
 
@@ -190,36 +171,36 @@ impl<'a> RecordCursor<'a> {
         &mut self,
         key: Key,
         limit: usize,
-    ) -> Parsed<Option<RecordString<'a>>> {
+    ) -> FieldResult<Option<RecordString<'a>>> {
         self.optional_text(key, limit)
     }
 
     #[inline(always)]
-    pub(crate) fn integer(&mut self, key: Key) -> Parsed<u64> {
+    pub(crate) fn integer(&mut self, key: Key) -> FieldResult<u64> {
         self.field(key, Self::value_integer)
     }
 
     #[inline(always)]
-    pub(crate) fn small(&mut self, key: Key) -> Parsed<u32> {
+    pub(crate) fn small(&mut self, key: Key) -> FieldResult<u32> {
         self.field(key, u32::read_item)
     }
 
     #[inline(always)]
-    pub(crate) fn time(&mut self, key: Key) -> Parsed<Micros> {
+    pub(crate) fn time(&mut self, key: Key) -> FieldResult<Micros> {
         self.integer(key).map(Micros)
     }
 
-    pub(crate) fn port(&mut self, key: Key) -> Parsed<Option<u32>> {
+    pub(crate) fn port(&mut self, key: Key) -> FieldResult<Option<u32>> {
         self.optional(key, u32::read_item)
     }
 
     #[inline(always)]
-    pub(crate) fn count(&mut self, key: Key) -> Parsed<u64> {
+    pub(crate) fn count(&mut self, key: Key) -> FieldResult<u64> {
         let count = self.optional(key, |cursor| cursor.value_integer().filter(|it| *it > 0))?;
         Ok(count.unwrap_or(0))
     }
 
-    pub(crate) fn boolean(&mut self, key: Key) -> Parsed<bool> {
+    pub(crate) fn boolean(&mut self, key: Key) -> FieldResult<bool> {
         self.field(key, |cursor| {
             let value = cursor.literal("true");
             (value || cursor.literal("false")).then_some(value)
@@ -227,7 +208,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     #[inline(always)]
-    pub(crate) fn flag(&mut self, key: Key) -> Parsed<bool> {
+    pub(crate) fn flag(&mut self, key: Key) -> FieldResult<bool> {
         Ok(self.optional(key, |cursor| cursor.token("true"))?.is_some())
     }
 
@@ -237,7 +218,7 @@ impl<'a> RecordCursor<'a> {
         key: Key,
         limit: usize,
         _text_limits: [usize; N],
-    ) -> Parsed<RecordList<'a, T>> {
+    ) -> FieldResult<RecordList<'a, T>> {
         let list = self.optional(key, |cursor| {
             cursor.token("[")?;
             let start = cursor.rest;
@@ -259,24 +240,27 @@ impl<'a> RecordCursor<'a> {
         [key, more_key]: [Key; 2],
         limit: usize,
         text_limits: [usize; N],
-    ) -> Parsed<RecordList<'a, T>> {
+    ) -> FieldResult<RecordList<'a, T>> {
         let list = self.list(key, limit, text_limits)?;
         self.count(more_key)?;
         Ok(list)
     }
 
     #[inline(always)]
-    pub(crate) fn group<T: ReadFields<'a>>(&mut self, _: Key) -> Parsed<T> {
+    pub(crate) fn group<T: ReadFields<'a>>(&mut self, _: Key) -> FieldResult<T> {
         T::read(self)
     }
 
     #[inline(always)]
-    pub(crate) fn optional_group<T: ReadFields<'a>>(&mut self, _: Key) -> Parsed<T> {
+    pub(crate) fn optional_group<T: ReadFields<'a>>(&mut self, _: Key) -> FieldResult<T> {
         T::read(self)
     }
 
     #[inline(always)]
-    pub(crate) fn optional_object<T: ReadFields<'a>>(&mut self, key: Key) -> Parsed<Option<T>> {
+    pub(crate) fn optional_object<T: ReadFields<'a>>(
+        &mut self,
+        key: Key,
+    ) -> FieldResult<Option<T>> {
         self.optional(key, Self::declared_object)
     }
 
@@ -285,49 +269,14 @@ impl<'a> RecordCursor<'a> {
         &mut self,
         [key, commitment_key]: [Key; 2],
         _limit: usize,
-    ) -> Parsed<ParsedSealed<'a>> {
+    ) -> FieldResult<ParsedSealed<'a>> {
         Ok(ParsedSealed {
             commitment: self.optional(commitment_key, Self::value_text)?,
             ciphertext: self.optional(key, Self::value_text)?,
         })
     }
 
-    #[inline(always)]
-    pub(crate) fn decision(&mut self, key: Key) -> Parsed<ParsedDecision<'a>> {
-        let at = self.at();
-        match self.raw_text(key)?.raw() {
-            "allow" => Ok(ParsedDecision::Allow),
-            "deny" => {
-                self.add_known_fields(ParsedDenial::is_field);
-                ParsedDenial::read(self).map(ParsedDecision::Deny)
-            }
-            _ => Err(RecordError::Field { name: key, at }),
-        }
-    }
-
-    #[inline(always)]
-    pub(crate) fn payload(&mut self, [key, missing_key]: [Key; 2]) -> Parsed<ParsedPayload<'a>> {
-        let is_field = |name: &str| matches!(name, "file" | "at" | "bytes" | "hash");
-        Ok(ParsedPayload {
-            stored: self.optional(key, |it| it.value_object(is_field, Self::payload_reference))?,
-            missing: self.optional(missing_key, RecordString::read_item)?,
-        })
-    }
-
-    fn payload_reference(&mut self) -> Option<PayloadRef> {
-        let file = self.integer("file").ok()?;
-        let at = self.integer("at").ok()?;
-        let bytes = self.small("bytes").ok()?;
-        // Verifiers accept any string as a hash. Unless it is 32 hex digits, it matches nothing.
-        let mut hash = [0; 16];
-        let decoded = base16ct::lower::decode(self.raw_text("hash").ok()?.raw(), &mut hash);
-        if decoded.map(<[u8]>::len) != Ok(16) {
-            hash = [0; 16];
-        }
-        Some(PayloadRef { file, at, bytes, hash })
-    }
-
-    fn declared_object<T: ReadFields<'a>>(&mut self) -> Option<T> {
+    pub(crate) fn declared_object<T: ReadFields<'a>>(&mut self) -> Option<T> {
         self.value_object(T::is_field, |cursor| T::read(cursor).ok())
     }
 

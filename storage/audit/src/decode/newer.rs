@@ -1,7 +1,6 @@
 //! Forward compatibility for records of version 2: fields that this reader does not know are
 //! skipped and counted. The hashes cover them like all other fields.
 
-use super::RecordKind;
 use super::cursor::RecordCursor;
 
 /// The deepest nesting of lists and objects in an unknown field.
@@ -23,13 +22,13 @@ pub(crate) struct UnknownFieldState {
     /// The remaining input length at which the next field was last found to be known.
     known_at: usize,
     /// The number of fields skipped.
-    pub(super) passed: u32,
+    pub(crate) passed: u32,
 }
 
 impl UnknownFieldState {
-    pub(super) fn of(kind: RecordKind) -> Self {
+    pub(crate) fn of(is_field: KnownFields) -> Self {
         let is_common = |name: &str| matches!(name, "v" | "k" | "call" | "t" | "node");
-        Self { known: [kind.is_field(), |_| false, is_common], known_at: usize::MAX, passed: 0 }
+        Self { known: [is_field, |_| false, is_common], known_at: usize::MAX, passed: 0 }
     }
 }
 
@@ -44,7 +43,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Reads a nested object with its braces.
-    pub(super) fn value_object<T>(
+    pub(crate) fn value_object<T>(
         &mut self,
         known: KnownFields,
         read: impl FnOnce(&mut Self) -> Option<T>,
@@ -68,7 +67,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Skips unknown fields up to the next known one. Returns whether it skipped any.
-    pub(super) fn pass_over(&mut self) -> bool {
+    pub(crate) fn pass_over(&mut self) -> bool {
         let Some(mut newer) = self.newer else {
             return false;
         };

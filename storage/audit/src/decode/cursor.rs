@@ -8,11 +8,11 @@ use super::{RecordError, RecordText};
 
 /// Reads a record from its beginning to its end.
 pub(crate) struct RecordCursor<'a> {
-    pub(super) rest: &'a str,
+    pub(crate) rest: &'a str,
     /// The whole record.
-    pub(super) text: &'a str,
+    pub(crate) text: &'a str,
     /// What precedes the next key: a comma, or the brace that opens an object.
-    pub(super) separator: u8,
+    pub(crate) separator: u8,
     /// The state for skipping unknown fields; set from record version 2 on.
     pub(crate) newer: Option<UnknownFieldState>,
 }
@@ -23,31 +23,31 @@ impl<'a> RecordCursor<'a> {
         Self { rest: text, text, separator: b',', newer: None }
     }
 
-    pub(super) const fn at(&self) -> usize {
+    pub(crate) const fn at(&self) -> usize {
         self.text.len() - self.rest.len()
     }
 
     /// The text consumed since `rest` was `before`.
-    pub(super) fn since(&self, before: &'a str) -> &'a str {
+    pub(crate) fn since(&self, before: &'a str) -> &'a str {
         let length = before.len() - self.rest.len();
         before.get(..length).unwrap_or_default()
     }
 
     #[inline(always)]
-    pub(super) fn literal(&mut self, literal: &str) -> bool {
+    pub(crate) fn literal(&mut self, literal: &str) -> bool {
         let rest = self.rest.strip_prefix(literal);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
     #[inline(always)]
-    pub(super) fn token(&mut self, token: &str) -> Option<()> {
+    pub(crate) fn token(&mut self, token: &str) -> Option<()> {
         self.literal(token).then_some(())
     }
 
     /// Consumes `,"name":` if it is next. From version 2 on, unknown fields before it are skipped.
     #[inline(always)]
-    pub(super) fn key(&mut self, name: &str) -> bool {
+    pub(crate) fn key(&mut self, name: &str) -> bool {
         self.is_next(name) || (self.newer.is_some() && self.is_behind(name))
     }
 
@@ -71,7 +71,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn expect<T>(
+    pub(crate) fn expect<T>(
         &mut self,
         name: &'static str,
         value: impl FnOnce(&mut Self) -> Option<T>,
@@ -81,7 +81,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn field<T>(
+    pub(crate) fn field<T>(
         &mut self,
         name: &'static str,
         value: impl FnOnce(&mut Self) -> Option<T>,
@@ -90,7 +90,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn optional<T>(
+    pub(crate) fn optional<T>(
         &mut self,
         name: &'static str,
         value: impl FnOnce(&mut Self) -> Option<T>,
@@ -104,7 +104,7 @@ impl<'a> RecordCursor<'a> {
     }
 
     /// Reads an integer: digits up to `INTEGER_MAX`, and a quoted string of digits above it.
-    pub(super) fn value_integer(&mut self) -> Option<u64> {
+    pub(crate) fn value_integer(&mut self) -> Option<u64> {
         let quoted = self.literal("\"");
         let mut value = 0_u64;
         let mut length = 0;
@@ -121,12 +121,12 @@ impl<'a> RecordCursor<'a> {
         (one_spelling && quoted == (value > INTEGER_MAX)).then_some(value)
     }
 
-    pub(super) fn value_text(&mut self) -> Option<RecordText<'a>> {
+    pub(crate) fn value_text(&mut self) -> Option<RecordText<'a>> {
         self.scan_text().map(|(text, _)| text)
     }
 
     /// Reads a string, and tells whether it is certain to have no escapes.
-    pub(super) fn scan_text(&mut self) -> Option<(RecordText<'a>, bool)> {
+    pub(crate) fn scan_text(&mut self) -> Option<(RecordText<'a>, bool)> {
         let rest = self.rest.strip_prefix('"')?;
         let plain = plain_prefix(rest.as_bytes());
         let end = if rest.as_bytes().get(plain) == Some(&b'"') {
