@@ -3,14 +3,14 @@
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use clap::{Args, ValueEnum};
+
 use tollbook_audit::dir::{LogFolder, VerifyOptions};
 use tollbook_audit::report::{Report, Strictness};
 use tollbook_audit::verdict::Verdict;
 use tollbook_evidence::package::Identities;
 use tollbook_evidence::recheck::{RecheckError, RecheckEvent, RecheckSurvey, summary};
 use tollbook_report::{Evidence, EvidenceQuery, Format, RecheckSummary, StagedExport};
-
-use clap::{Args, ValueEnum};
 
 use crate::evidence::{failure_of, identities};
 use crate::failure::{CommandFailure, Exit};
@@ -80,6 +80,19 @@ impl EvidenceFilterArgs {
         let options = VerifyOptions { known: self.known.clone(), ..self.trust.options() };
         Ok((wanted.of_user(self.user.as_deref()), options))
     }
+}
+
+/// Rejects an export that would hand over more than its period, unless `--whole-log` accepts that.
+pub fn check_export_period(wanted: &EvidenceQuery, whole_log: bool) -> Result<(), CommandFailure> {
+    let has_period = wanted.from.is_some() || wanted.until.is_some();
+    if has_period && !wanted.is_filtered() && !whole_log {
+        return Err(CommandFailure::usage(
+            "this export would also hold the records outside the period, because a log is verified \
+             as a whole; pass `--whole-log` to hand them over, or limit the export with `--grant` \
+             or `--user`",
+        ));
+    }
+    Ok(())
 }
 
 /// Verifies and rechecks the log, and prints its report.

@@ -96,6 +96,8 @@ fn a_folder_without_a_log_never_gives_an_empty_result() {
         ("access tmp", 4),
         ("recheck tmp", 4),
         ("calls log --since soon", 2),
+        ("export log out --trust-included --since 1h", 2),
+        ("report log --trust-included --output json", 2),
         ("calls log --log-id other", 2),
         ("recheck log --identity log/trust.policy", 4),
     ] {

@@ -100,6 +100,9 @@ pub(crate) enum VerifierCommand {
         out: PathBuf,
         #[command(flatten)]
         of: EvidenceFilterArgs,
+        /// Export the records of all time, although the report is only for `--since` and `--until`
+        #[arg(long)]
+        whole_log: bool,
     },
     #[command(flatten)]
     Proof(ProofCommand),

@@ -75,6 +75,11 @@ fn export(
 
 fn run(command: VerifierCommand, output: Output) -> Result<ExitCode, CommandFailure> {
     let exit = match command {
+        VerifierCommand::Report(_) | VerifierCommand::Export { .. } | VerifierCommand::Proof(_)
+            if output != Output::Table =>
+        {
+            Err(CommandFailure::usage("this command has no `--output`; a report has `--format`"))
+        }
         VerifierCommand::Access { of, time, format } => {
             let at = time.read()?;
             let folder = of.open()?;
@@ -94,8 +99,9 @@ fn run(command: VerifierCommand, output: Output) -> Result<ExitCode, CommandFail
         VerifierCommand::Reconcile(args) => reconcile::run(&args, &mut args.open()?, output),
 
         VerifierCommand::Report(args) => report::run(&args),
-        VerifierCommand::Export { dir, out, of } => {
+        VerifierCommand::Export { dir, out, of, whole_log } => {
             let (wanted, options) = of.read()?;
+            report::check_export_period(&wanted, whole_log)?;
             match export(of.log.open(&dir)?.path(), &out, &wanted, &options) {
                 Ok((evidence, verdict)) => {
                     evidence.note().inspect(|note| out::note(&format!("note: {note}")));

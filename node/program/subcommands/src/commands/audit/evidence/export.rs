@@ -25,7 +25,7 @@ use tollbook_report::{EvidenceQuery, ExportError, PAYLOADS_FILE, StagedExport};
 use tollbook_verify::calls::search_failure;
 use tollbook_verify::failure::CommandFailure;
 use tollbook_verify::folder::OpenedLog;
-use tollbook_verify::report::EvidenceFilterArgs;
+use tollbook_verify::report::{EvidenceFilterArgs, check_export_period};
 use tollbook_verify::{progress, report};
 
 use super::download::DownloadedLog;
@@ -163,13 +163,7 @@ impl ExportSource {
 
 pub(in crate::commands) fn export(args: &Export) -> Result<Exit, Failure> {
     let (wanted, mut options) = args.of.read()?;
-    let has_period = wanted.from.is_some() || wanted.until.is_some();
-    if has_period && !wanted.is_filtered() && !args.whole_log {
-        let text = "this export would also hold the records outside the period, because a log \
-                    is verified as a whole; pass `--whole-log` to hand them over, or limit the \
-                    export with `--grant` or `--user`";
-        return Err(CommandFailure::usage(text).into());
-    }
+    check_export_period(&wanted, args.whole_log)?;
     if args.key.is_given() && (!args.payloads || args.second.is_none()) {
         let text =
             "--seal-key and --recovery-key need --payloads, and a backup or an archive as DIR";
