@@ -48,7 +48,7 @@ pub struct Policy {
     source: Option<Box<str>>,
     pub(crate) needs: PolicyNeeds,
     language: LanguageVersion,
-    pub(crate) has_parsed_conditions: bool,
+
     pub(crate) time_zone: Option<TimeZone>,
 }
 
@@ -59,6 +59,8 @@ pub(crate) struct PolicyNeeds {
     named_results: bool,
     /// The caller or the time.
     pub(crate) inputs: bool,
+    /// A parser of SQL statements or shell commands.
+    pub(crate) parsers: bool,
     learned_kinds: BTreeSet<ValueKind>,
 }
 
@@ -419,12 +421,12 @@ pub(crate) fn compile(
         default,
         source: controls_tools.then(|| text.into()),
         language,
-        has_parsed_conditions,
         time_zone,
         approver_lists,
         needs: PolicyNeeds {
             named_results: plans.iter().any(|(_, plan)| plan.inspects()),
             inputs: has_input_rules,
+            parsers: has_parsed_conditions,
             learned_kinds: plans
                 .iter()
                 .flat_map(|(_, plan)| &plan.remember)

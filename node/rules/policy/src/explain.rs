@@ -176,7 +176,7 @@ impl Policy {
     }
 
     pub(crate) fn has_objections(&self) -> bool {
-        self.has_parsed_conditions
+        self.needs.parsers
     }
 
     pub(crate) fn objection(

@@ -106,5 +106,5 @@ pub use self::trace::{
     TracedRule, TracedStep, TracedValue,
 };
 pub use self::trusted_fields::with_result_data;
-pub use self::usage::Usage;
+pub use self::usage::CallerUsage;
 pub use self::verdict::{Cause, Charge, Deferred, Permit, Pin, Verdict};

@@ -21,7 +21,7 @@ use crate::model::{Condition, DefaultAction, Predicate};
 use crate::path::{self, Found, read, read_step, root};
 use crate::path::{PathEnd, for_each};
 use crate::schema::Schema;
-use crate::usage::Usage;
+use crate::usage::CallerUsage;
 use crate::verdict::{Cause, Pin, Verdict};
 
 const RESPELLED: &str = "a server could take this spelling for a value that the rule lists";
@@ -248,7 +248,7 @@ impl Policy {
         &'p self,
         tool: &str,
         arguments: Option<Value<'d>>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
     ) -> Trace<'p, 'd> {
         self.trace_with_schema(tool, arguments, usage, None)
     }
@@ -258,7 +258,7 @@ impl Policy {
         &'p self,
         tool: &str,
         arguments: Option<Value<'d>>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
         schema: Option<&Schema>,
     ) -> Trace<'p, 'd> {
         let pin = Pin::Free(schema);
@@ -335,7 +335,7 @@ impl Policy {
         step: TraceStep,
         plans: [Option<&'p Plan>; 2],
         arguments: Option<Value<'d>>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
         decides: Option<u32>,
     ) -> TracedStep<'p, 'd> {
         let (over, of): (Over, fn(&Plan) -> &[RulePlan]) = if step == TraceStep::Require {
@@ -360,7 +360,7 @@ impl Policy {
         rule: &'p RulePlan,
         over: Over,
         arguments: Option<Value<'d>>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
         decides: Option<u32>,
     ) -> TracedRule<'p, 'd> {
         let inputs = usage.inputs();
@@ -416,7 +416,7 @@ impl Policy {
         &'p self,
         plans: &[Option<&'p Plan>],
         arguments: Option<Value<'d>>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
         deciding_limit: Option<u32>,
         deciding_rule: Option<u32>,
     ) -> TracedStep<'p, 'd> {
@@ -711,5 +711,22 @@ fn why_not_evaluated(test: &Predicate, value: Value<'_>) -> IndeterminateReason 
         | Predicate::Parsed(_)
         | Predicate::PathIn(_)
         | Predicate::UrlIn(_) => IndeterminateReason::WrongType,
+    }
+}
+
+impl Trace<'_, '_> {
+    /// Takes note that this limit has denied the call. A gateway asks for no approval if a limit
+    /// stays exhausted for as long as the request would wait, which takes its clock to know.
+    pub fn set_deciding_limit(&mut self, rule: &str) {
+        for step in &mut self.steps {
+            for traced in &mut step.rules {
+                traced.decides = false;
+                traced.conditions.iter_mut().for_each(|condition| condition.decides = false);
+            }
+            for limit in &mut step.limits {
+                limit.decides = limit.row.rule == rule;
+            }
+            step.decides = step.limits.iter().any(|limit| limit.decides);
+        }
     }
 }

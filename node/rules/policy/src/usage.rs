@@ -12,7 +12,7 @@ use crate::marks::CallMarks;
 use crate::verdict::{Charge, Deferred, Permit, Pin, Verdict};
 
 /// The caller of a call, and what earlier calls have left.
-pub trait Usage {
+pub trait CallerUsage {
     /// The caller and the time.
     fn inputs(&self) -> &CallInputs;
     /// The current value of a limit's counter.
@@ -26,7 +26,7 @@ pub trait Usage {
 }
 
 /// The first call of this caller.
-impl Usage for CallInputs {
+impl CallerUsage for CallInputs {
     fn inputs(&self) -> &CallInputs {
         self
     }
@@ -48,7 +48,7 @@ impl Usage for CallInputs {
     }
 }
 
-impl dyn Usage + '_ {
+impl dyn CallerUsage + '_ {
     /// The first tested value that no set has.
     pub(crate) fn first_unknown<'t>(&self, test: &'t ValueTest) -> Option<&'t TestedValue> {
         test.unknown(|set, value| self.is_known(set, value)).next()
@@ -129,7 +129,7 @@ impl Policy {
         tool: &str,
         arguments: Option<Value<'_>>,
         pin: Pin<'_>,
-        usage: &dyn Usage,
+        usage: &dyn CallerUsage,
     ) -> Option<Explanation> {
         if let Some(lock) = self.auto_locks().iter().find(|rule| rule.names(tool)) {
             let rule = lock.name();

@@ -22,6 +22,13 @@ pub struct StoredLock {
 }
 
 impl StoredLock {
+    /// The rule of `auto_lock` that placed it, which its reason names.
+    #[must_use]
+    pub fn auto_lock_rule(&self) -> Option<&str> {
+        let (_, rest) = self.terms.reason.rsplit_once("(rule ")?;
+        Some(rest.split_once(", call ")?.0)
+    }
+
     /// Whether the lock has not expired at `now`.
     #[must_use]
     pub fn is_active(&self, now: Micros) -> bool {

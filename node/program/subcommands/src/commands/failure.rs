@@ -92,7 +92,10 @@ impl From<DesktopFailure> for Failure {
 
 /// A hint for a read error. Empty if the file could be opened, because the cause then explains it.
 fn advice(cause: &io::Error) -> &'static str {
-    if matches!(cause.kind(), io::ErrorKind::Other | io::ErrorKind::UnexpectedEof) {
+    if matches!(
+        cause.kind(),
+        io::ErrorKind::InvalidData | io::ErrorKind::Other | io::ErrorKind::UnexpectedEof
+    ) {
         ""
     } else {
         "; check that it exists and that this user may read it"

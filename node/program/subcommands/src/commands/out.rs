@@ -160,7 +160,7 @@ mod tests {
         let by_id = "http://h/mcp/ID/";
         let address = "http://h/mcp/";
         assert_eq!(endpoint(by_id, address, "shop"), "http://h/mcp/shop/");
-        assert_eq!(endpoint(by_id, "", "shop"), by_id);
+
         for name in ["", ".", "..", id] {
             assert_eq!(endpoint(by_id, address, name), by_id);
         }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use tollbook_audit::commitment::{MARK, value_hash};
 use tollbook_gate::decide::tools::{CompiledTool, PinnedTool};
 use tollbook_policy::json::Value;
-use tollbook_policy::{CallInputs, Guardrail, LimitRow, Policy, SetDefinition, Usage};
-use tollbook_state::Grant;
+use tollbook_policy::{CallInputs, CallerUsage, Guardrail, LimitRow, Policy, SetDefinition};
 use tollbook_state::command::{GrantId, Label, OnChange, SetHolder, ToolCommand, ValueHash};
+use tollbook_state::{Denial, DeniedBy, Grant, StoredLock};
 
 use super::{ScenarioCallResult, ScenarioGateway, id_of};
 
@@ -70,17 +70,31 @@ impl SingleGrantGateway {
         let pinned = PinnedTool { state, hash: None, compiled };
         let mut result =
             self.gateway.admit(&grant, tool, arguments, &pinned, &self.inputs, "{}")?;
-        // Real requests are decided or expire, so their number says nothing about the policy.
-        if let ScenarioCallResult::Denied(denial) = &mut result
-            && denial.reason == Some("too_many")
-        {
-            denial.reason = Some("ask");
+        if let ScenarioCallResult::Denied(denial) = &mut result {
+            self.restate(denial);
         }
         Some(result)
     }
+
+    /// States a denial in the policy's terms, without what only this gateway's state explains.
+    fn restate(&self, denial: &mut Denial) {
+        // Real requests are decided or expire, so their number says nothing about the policy.
+        if denial.reason == Some("too_many") {
+            denial.reason = Some("ask");
+        }
+        if let DeniedBy::Lock(id) = denial.by
+            && let Some(rule) =
+                self.gateway.state.locks.get(id).and_then(StoredLock::auto_lock_rule)
+        {
+            rule.clone_into(&mut denial.rule);
+            denial.pointer =
+                rule.find("/auto_lock/").and_then(|at| rule.get(at..)).map(String::from);
+        }
+        denial.message.take_if(|message| message.is_empty());
+    }
 }
 
-impl Usage for SingleGrantGateway {
+impl CallerUsage for SingleGrantGateway {
     fn inputs(&self) -> &CallInputs {
         &self.inputs
     }

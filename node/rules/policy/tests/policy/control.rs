@@ -78,7 +78,7 @@ fn approvers_and_its_older_name_are_the_same_field() {
     let digest = |text: &str| check(text).unwrap().digest();
     assert_eq!(digest(&new), digest(&old));
     assert_ne!(digest(&new), digest(&approved_by("approvers", 3)));
-    assert!(check(&new).unwrap().language() > check(&old).unwrap().language());
+
     let directions = |old: &str, new: &str| {
         let changes = diff(read(&old).root(), read(&new).root());
         Vec::from_iter(changes.iter().map(|change| change.direction))

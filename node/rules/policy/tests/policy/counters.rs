@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollbook_policy::json::Value;
 use tollbook_policy::{
-    CallInputs, CallMarks, Explanation, LimitCause, LimitRow, Permit, Pin, Policy, Scope,
-    SetDefinition, Usage, Verdict, Window,
+    CallInputs, CallMarks, CallerUsage, Explanation, LimitCause, LimitRow, Permit, Pin, Policy,
+    Scope, SetDefinition, Verdict, Window,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Counters {
     marks: BTreeSet<String>,
 }
 
-impl Usage for Counters {
+impl CallerUsage for Counters {
     fn inputs(&self) -> &CallInputs {
         &self.inputs
     }

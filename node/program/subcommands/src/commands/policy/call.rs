@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use tollbook_gate::decide::tools::CompiledTool;
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
-use tollbook_policy::{Policy, check};
+use tollbook_policy::{Policy, Trace, check};
 
 use super::{FILE_BYTES_MAX, api_all, open, read_limited};
 use crate::commands::text_file::decode_file;
@@ -102,6 +102,25 @@ impl OfflineEvaluator {
         let given = self.policy.given_inputs(call.fields());
         self.gateway.inputs = given.map_err(MalformedCall::Inputs)?;
         Ok(())
+    }
+
+    /// Like [`Self::evaluate`], and passes the trace of the decision to `read`.
+    pub(super) fn evaluate_traced<T>(
+        &mut self,
+        tool: &str,
+        arguments: Option<Value<'_>>,
+        read: impl FnOnce(&Trace<'_, '_>) -> T,
+    ) -> (CallEvaluation, T) {
+        let policy = Arc::clone(&self.policy);
+        let compiled = self.schemas.get(tool).cloned();
+        let schema = compiled.as_deref().and_then(CompiledTool::schema);
+        let mut trace = policy.trace_with_schema(tool, arguments, &self.gateway, schema);
+        let got = self.evaluate(tool, arguments);
+        let would_ask = trace.denied.as_ref().is_some_and(|denied| denied.reason == Some("ask"));
+        if would_ask && let (Some(rule), Some("limit")) = (&got.rule, got.reason.as_deref()) {
+            trace.set_deciding_limit(rule);
+        }
+        (got, read(&trace))
     }
 
     /// Evaluates a call, and counts it against the limits.

@@ -115,16 +115,13 @@ fn evaluate(
         };
     let tool = call.tool();
     let arguments = call.arguments();
-    let trace = eval.trace.then(|| {
-        let trace = trial.policy.trace_with_schema(
-            &tool,
-            arguments,
-            &trial.gateway,
-            trial.schemas.get(&*tool).and_then(|tool| tool.schema()),
-        );
-        trace::ShownTrace::of(&trace, eval.show_values)
-    });
-    let line = trial.evaluate(&tool, arguments);
+    let (line, trace) = if eval.trace {
+        trial.evaluate_traced(&tool, arguments, |it| {
+            Some(trace::ShownTrace::of(it, eval.show_values))
+        })
+    } else {
+        (trial.evaluate(&tool, arguments), None)
+    };
     let text = match (is_table, trace) {
         (true, trace) => {
             let head = headline(&line, &findings::shown(&tool, 60));

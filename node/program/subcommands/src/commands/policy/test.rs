@@ -253,10 +253,10 @@ fn run_step(step: TestStep, trial: &mut OfflineEvaluator, covered: &mut Coverage
         Ok(call) => {
             let tool = call.tool();
             let arguments = call.arguments();
-            let trace = trial.policy.trace(&tool, arguments, &trial.gateway);
-            covered.count(&trace);
-            let shown = trace::ShownTrace::of(&trace, true);
-            let got = trial.evaluate(&tool, arguments);
+            let (got, shown) = trial.evaluate_traced(&tool, arguments, |trace| {
+                covered.count(trace);
+                trace::ShownTrace::of(trace, true)
+            });
             // The trace has only the policy's own rules.
             let is_own = got.rule.as_deref().and_then(guardrail_in).is_none();
             (got, is_own.then_some(shown))
