@@ -342,10 +342,10 @@ impl State {
                 self.role_assign(entry, &actor, role, further, replaces)
             }
             AdminCommand::SsoRoles { user, rules, role, further } => {
-                self.sso_role(entry, &user, rules, Some((role, further)))
+                self.set_sso_role(entry, &user, rules, Some((role, further)))
             }
             AdminCommand::SsoRole { user, rules, role } => {
-                self.sso_role(entry, &user, rules, role.zip(Some(Vec::new())))
+                self.set_sso_role(entry, &user, rules, role.zip(Some(Vec::new())))
             }
             AdminCommand::UserRename { actor, from, to } => {
                 self.user_rename(entry, &actor, &from, &to)

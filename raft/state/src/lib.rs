@@ -66,7 +66,7 @@ pub use self::calls::holders::HolderTable;
 pub use self::calls::hooks::HookFacts;
 pub use self::calls::label_counters::LabelCounterTable;
 pub use self::calls::quota::CounterTable;
-pub use self::calls::table::CallTables;
+pub use self::calls::table::OpenCallTables;
 pub use self::calls::tasks::TaskTables;
 pub use self::capacity::LimitUse;
 pub use self::checks::CheckTable;
@@ -189,7 +189,7 @@ pub struct State {
     pub teams: TeamTables,
     pub access: AccessTables,
 
-    pub calls: CallTables,
+    pub calls: OpenCallTables,
     pub counters: CounterTable,
     pub labels: LabelCounterTable,
     rounds: RoundTable,

@@ -120,7 +120,7 @@ impl MarkTable {
 
 impl State {
     /// The calls whose mark with this hash is active: those of one holder, or of all.
-    pub(crate) fn calls_marking(
+    pub fn calls_marking(
         &self,
         hash: ValueHash,
         holder: Option<SetHolder>,

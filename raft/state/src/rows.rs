@@ -1,5 +1,5 @@
-//! The stored rows. Each subject declares its tables with [`table!`], and holds them in the types of
-//! `marking`. This file and its neighbours have the values that several subjects use.
+//! The stored rows. Each subject declares its tables with [`table!`], and holds them in the types
+//! of `marking`. This file and its neighbours have the values that several subjects use.
 
 pub(crate) mod console;
 mod declaration;

@@ -81,7 +81,7 @@ impl TeamTables {
 
     #[must_use]
     pub fn team_of_policy(&self, name: &str) -> Option<&str> {
-        // Every call asks, and the key needs an allocation.
+        // Every call looks this up, so avoid allocating the key if no object has a team.
         self.owners.first_key_value()?;
         self.team_of(&TeamObject::Policy(name.into()))
     }
@@ -145,6 +145,8 @@ impl State {
     /// The team that has all of a grant's servers.
     #[must_use]
     pub fn team_of_grant(&self, grant: &Grant) -> Option<&str> {
+        // A part or an SSO grant has the team of its own server. So the SSO grant for all servers
+        // is central, whichever parts it has.
         if !grant.has_token() {
             return self.teams.team_of_server(grant.server);
         }
@@ -168,7 +170,7 @@ impl State {
     }
 
     /// The grants that would have another team's policy after a move.
-    pub fn grants_against_move<'s>(
+    pub fn grants_blocking_move<'s>(
         &'s self,
         objects: &'s [TeamObject],
         to: Option<&'s str>,
@@ -311,11 +313,14 @@ impl State {
         if to.is_some_and(|team| !self.teams.contains(team)) || objects.iter().any(is_missing) {
             return Err(CommandResult::NotFound);
         }
-        let is_guardrail = |object: &TeamObject| matches!(object, TeamObject::Policy(it) if self.teams.is_guardrail(it));
+        let is_guardrail = |object: &TeamObject| {
+            let TeamObject::Policy(name) = object else { return false };
+            self.teams.is_guardrail(name)
+        };
         if to.is_some() && objects.iter().any(is_guardrail) {
             return Err(TeamFault::TeamGuardrail.into());
         }
-        if self.grants_against_move(&objects, to).next().is_some() {
+        if self.grants_blocking_move(&objects, to).next().is_some() {
             return Err(TeamFault::ForeignPolicy.into());
         }
         let mut marks = BTreeMap::new();
@@ -434,6 +439,7 @@ impl State {
                 };
                 self.describe(entry, object, 0, &self.teams.former_mark_fields(mark));
             }
+            // Roles are described with their assignments, and namespaces with their teams.
             TeamRow::Roles(_) | TeamRow::Namespace(_) => {}
         }
         rows.next()

@@ -18,14 +18,14 @@ pub struct Span {
 #[must_use]
 pub fn span(window: Window, t: Micros) -> Span {
     match window {
-        Window::Minute => even(t, MINUTE_US),
-        Window::Hour => even(t, HOUR_US),
-        Window::Day => even(t, DAY_US),
+        Window::Minute => fixed_length_span(t, MINUTE_US),
+        Window::Hour => fixed_length_span(t, HOUR_US),
+        Window::Day => fixed_length_span(t, DAY_US),
         Window::Month => month(t),
     }
 }
 
-fn even(t: Micros, length: u64) -> Span {
+fn fixed_length_span(t: Micros, length: u64) -> Span {
     let into = t.0.checked_rem(length).expect("a window is longer than nothing");
     let start = t.0.saturating_sub(into);
     Span { start: Micros(start), end: Micros(start.saturating_add(length)) }

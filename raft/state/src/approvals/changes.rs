@@ -237,7 +237,8 @@ impl State {
         &self,
         change: &ProposedChange,
     ) -> Result<(), CommandResult> {
-        if matches!(change, ProposedChange::Setting(_, setting) if *setting > self.changes.two_person_mode())
+        if let ProposedChange::Setting(_, setting) = change
+            && *setting > self.changes.two_person_mode()
             && self.approvers().count() < 2
         {
             return Err(CommandResult::NotDecided(ApprovalFailure::TooFew));

@@ -134,8 +134,8 @@ impl DayKeyTables {
         self.sweep.is_some()
     }
 
-    /// Deletes the next batch of keys whose records were pruned. If that ends the sweep, returns the
-    /// first day whose keys stay.
+    /// Deletes the next batch of keys whose records were pruned. If that ends the sweep, returns
+    /// the first day whose keys stay.
     pub(crate) fn continue_sweep(&mut self, entry: &mut Entry) -> Option<u32> {
         let DayKeySweep { day, upto } = (*self.sweep)?;
         if self.prune_sealed(entry, day) {

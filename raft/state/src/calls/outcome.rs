@@ -13,7 +13,7 @@ use super::admit::reservations;
 use crate::audit::entry::{BatchProposer, Entry};
 use crate::audit::payloads::check_payload;
 use crate::audit::text;
-use crate::calls::table::CallTables;
+use crate::calls::table::OpenCallTables;
 use crate::command::CheckReport;
 use crate::command::{
     CallId, Captured, FilteringExtent, GrantId, InspectionSummary, Micros, Outcome, OutcomeParts,
@@ -41,7 +41,7 @@ struct OutcomeToRecord<'a> {
     checks: Option<&'a CheckReport>,
 }
 
-impl CallTables {
+impl OpenCallTables {
     /// Open calls in the order of their intent records.
     fn open_where(&self, wanted: impl Fn(&OpenCall) -> bool) -> Vec<(u64, CallId)> {
         let mut calls: Vec<_> = self

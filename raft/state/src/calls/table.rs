@@ -11,7 +11,7 @@ use crate::table::InlineTable;
 
 /// The open and the settled calls.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct CallTables {
+pub struct OpenCallTables {
     pub(crate) open: Rows<row::Open>,
     /// The number of open calls of each grant. No value is zero.
     open_of: InlineTable<GrantId, usize>,
@@ -43,7 +43,7 @@ table! {
     insert: |state, entry, _, settled| state.calls.insert_settled(entry, settled);
 }
 
-impl CallTables {
+impl OpenCallTables {
     pub(super) fn insert_open(&mut self, entry: &mut Entry, open: OpenCall) {
         let count = self.open_of.get_or_default(open.grant);
         *count = count.saturating_add(1);

@@ -41,6 +41,7 @@ impl ClusterTables {
     fn log_key_fields(&self) -> DescribedFields {
         let newest = self.key_changes.last();
         let plugin_key = newest.and_then(|change| change.plugin_key.clone());
+        // A verifier key has the form `NAME+ID+KEY`.
         let id = self.log_key().and_then(|key| key.split('+').nth(1));
         Vec::from([
             ("key_id", id.unwrap_or_default().into()),
@@ -50,6 +51,9 @@ impl ClusterTables {
 }
 
 impl State {
+    /// Replaces the signing key. The change must be for the next epoch, retire the current key,
+    /// and name a key that the log is not known to have had. Otherwise the result is `Recorded`
+    /// with no records, which tells the proposer that nothing was replaced.
     pub(crate) fn log_key_rotate(
         &mut self,
         entry: &mut Entry,
@@ -108,6 +112,7 @@ impl State {
         Ok(self.recorded_since(entry, first))
     }
 
+    /// Only writes the audit record, because the token is in a file of the node.
     pub(crate) fn admin_token_rotate(
         &self,
         entry: &mut Entry,

@@ -1,4 +1,5 @@
-//! The cluster's own rows: its members and version, its nodes' starts, and the audit log's identity.
+//! The cluster's own rows: its members and version, its nodes' starts, and the audit log's
+//! identity.
 
 use alloc::string::String;
 use alloc::vec::Vec;

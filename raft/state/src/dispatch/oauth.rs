@@ -14,6 +14,7 @@ impl State {
         entry: &mut Entry,
         command: OAuthCommand,
     ) -> CommandResult {
+        // `Err` is the result of a command that changed nothing. The proposer gets either one.
         let (Ok(result) | Err(result)) = match command {
             OAuthCommand::RulesPut { actor, text } => self.rules_put(entry, &actor, text),
             OAuthCommand::SsoUserPut(put) => self.sso_user_put(entry, put),

@@ -14,7 +14,8 @@ use crate::rows::{ArchivePlace, DeclaredTable as _, row};
 /// The key of the row that [`State::head`] needs.
 pub const HEAD_ROW: [u8; 1] = [first_byte(row::Meta::PREFIX)];
 
-/// The first bytes of the keys of the rows that [`DayKeyTables::sealed_days`](crate::DayKeyTables::sealed_days) and [`State::head`] need.
+/// The first bytes of the keys of the rows that
+/// [`DayKeyTables::sealed_days`](crate::DayKeyTables::sealed_days) and [`State::head`] need.
 pub const DAY_KEY_INDEX_ROWS: [u8; 2] =
     [first_byte(row::GrantDays::PREFIX), first_byte(row::Meta::PREFIX)];
 

@@ -7,7 +7,7 @@ use core::fmt::Debug;
 
 use super::encoding::RowCodec;
 use super::kinds::RowKind;
-use super::list::Row;
+
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::codec::CodecError;
@@ -136,11 +136,6 @@ pub(crate) trait DeclaredTable {
         Self::INSERT(state, entry, key.clone(), value);
         Ok(key)
     }
-}
-
-/// A table that is in the list of all tables.
-pub(crate) trait NamedTable: DeclaredTable {
-    fn row(key: Self::Key) -> Row;
 }
 
 /// The rows of one table, however memory holds them.

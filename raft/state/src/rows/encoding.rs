@@ -53,7 +53,7 @@ pub(crate) fn raw_key<K: RawKey>(key: &K, mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-/// The prefix of such a table has the version byte, `\x01`, and after it the table's tag, if any.
+/// The prefix of most such tables has the version byte, `\x01`, and after it the table's tag.
 pub(crate) fn postcard_key<K: Serialize>(key: &K, bytes: Vec<u8>) -> Vec<u8> {
     encode_after(bytes, key)
 }

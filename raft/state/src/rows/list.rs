@@ -3,12 +3,17 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::declaration::{ArchivePlace, DeclaredTable, NamedTable, StoredRows as _};
+use super::declaration::{ArchivePlace, DeclaredTable, StoredRows as _};
 use super::kinds::RowKind;
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::codec::CodecError;
 use crate::topics::Changed;
+
+/// A table that is in the list of all tables.
+pub(crate) trait NamedTable: DeclaredTable {
+    fn row(key: Self::Key) -> Row;
+}
 
 macro_rules! tables {
     ($($name:ident,)*) => {
@@ -133,7 +138,6 @@ tables! {
 /// The order in which the state's digest and a backup list these tables. Any other table follows.
 #[rustfmt::skip]
 const DIGEST_ORDER: &[TableName] = {
-    
     use TableName::*;
     &[
         Counter, Grant, Gs, Handle, Cluster, JoinToken, Meta, Open, Origin, Policy, Seen, Server,

@@ -14,7 +14,8 @@ use core::fmt::Debug;
 use core::marker::PhantomData;
 use core::ops::{Deref, RangeBounds};
 
-use super::declaration::{DeclaredTable, NamedTable, StoredRows};
+use super::declaration::{DeclaredTable, StoredRows};
+use super::list::NamedTable;
 use super::list::Row;
 use crate::audit::entry::Entry;
 use crate::table::{InlineTable, StateTable, ValueSlot};

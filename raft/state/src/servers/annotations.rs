@@ -143,9 +143,9 @@ impl State {
     ) -> CommandStepResult {
         within("actor", actor.len(), limits::NAME_BYTES)?;
         let waits = |tool| self.tools.waiting_of(tool).any(|one| one.hash == hash);
-        let tool = self.tools.of_server(server).find(|tool| waits(tool));
+        let tool = self.tools.pins_of(server).find(|tool| waits(tool));
         let tool = tool.ok_or(CommandResult::NotFound)?.name.clone();
-        let waiting = self.tools.of_server(server).flat_map(|tool| self.tools.waiting_of(tool));
+        let waiting = self.tools.pins_of(server).flat_map(|tool| self.tools.waiting_of(tool));
         let waiting: BTreeSet<_> = waiting.map(|one| one.hash).collect();
         let rejected = self.annotations.rejected_mut(entry);
         rejected.retain(|(of, hash)| {

@@ -77,12 +77,14 @@ impl State {
         Ok(DONE)
     }
 
-    /// An import never takes a name from its present holder.
+    /// The row to store for an imported user. An import never takes a name from its present
+    /// holder: a new user gets such a name as a former one. A known user only gains former names.
     fn merged_user(&self, mut new: User) -> User {
         let Some(known) = self.directory.get(&new.id) else {
             let is_taken = |name: &mut String| {
                 let holder = self.user_named(name);
-                // Two SSO accounts from an early release may differ only in letter case.
+                // Two SSO accounts may have names that differ only in letter case, so only the same
+                // spelling takes an account's name.
                 holder.is_some_and(|user| new.subject.is_none() || user.names.contains(name))
             };
             new.former_names.extend(new.names.extract_if(.., is_taken));

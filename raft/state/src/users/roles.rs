@@ -115,6 +115,7 @@ impl State {
     /// The roles that a user has in addition to that of their assignment.
     #[must_use]
     pub fn further_roles(&self, user: &str) -> &[FurtherRole] {
+        // Skips the lookup of the user if nobody has further roles.
         let staff = self
             .teams
             .roles
@@ -169,7 +170,7 @@ impl State {
         }
         let servers = self.role_servers(&staff.user).to_vec();
         let further = self.further_roles(&staff.user).to_vec();
-        self.check_replaces(&staff, replaces)?;
+        self.check_token_change(&staff, replaces)?;
         self.store_role(entry, actor, ScopedRole { staff, servers }, further, false)
     }
 
@@ -181,21 +182,23 @@ impl State {
         further: Vec<FurtherRole>,
         replaces: Option<TokenHash>,
     ) -> CommandStepResult {
-        self.check_replaces(&role.staff, replaces)?;
+        self.check_token_change(&role.staff, replaces)?;
         if further.iter().filter_map(|it| it.team.as_deref()).any(|team| !self.teams.contains(team))
         {
             return Err(CommandResult::NotFound);
         }
         let central = further.iter().filter(|it| it.team.is_none()).map(|it| it.role);
         let approves = central.chain([role.staff.role]).any(|it| it.may(Permission::Approve));
+        // Such a role does not count towards the two approvers that two-person approval needs.
         if !approves || !role.servers.is_empty() {
             self.check_approver_removable(&role.staff.user)?;
         }
         self.store_role(entry, actor, role, further, false)
     }
 
+    /// `Stale` unless `replaces` is the user's current token, or if another user has the new one.
     /// A token also identifies its user, so no two users may have the same.
-    fn check_replaces(
+    fn check_token_change(
         &self,
         new: &RoleAssignment,
         replaces: Option<TokenHash>,
@@ -210,8 +213,9 @@ impl State {
         Ok(())
     }
 
-    /// `Stale`: other rules are active by now.
-    pub(crate) fn sso_role(
+    /// Sets the role that revision `rules` of the SSO rules gives a user, or ends it for `None`. An
+    /// assigned role is left as it is. `Stale`: a role was given, but other rules are now active.
+    pub(crate) fn set_sso_role(
         &mut self,
         entry: &mut Entry,
         user: &str,
@@ -265,7 +269,7 @@ impl State {
         self.register_user(entry, &user, None);
         let old = self.role_fields(&user);
         self.roles.insert(entry, staff);
-        self.remove_role_terms(entry, &user);
+        self.remove_terms_and_further_roles(entry, &user);
         if !further.is_empty() {
             self.teams.roles.insert(entry, user.clone(), further);
         }
@@ -292,7 +296,7 @@ impl State {
         Ok(())
     }
 
-    fn remove_role_terms(&mut self, entry: &mut Entry, user: &str) {
+    fn remove_terms_and_further_roles(&mut self, entry: &mut Entry, user: &str) {
         self.teams.roles.remove(entry, user);
         self.roles.terms.remove(entry, user);
     }
@@ -321,7 +325,7 @@ impl State {
             return CommandResult::NotFound;
         };
         self.roles.remove(entry, &user);
-        self.remove_role_terms(entry, &user);
+        self.remove_terms_and_further_roles(entry, &user);
         let event =
             AdminEvent { actor, action: AdminAction::RoleRemove, target: &user, name: role.name() };
         self.described_record(entry, event, &fields)

@@ -21,7 +21,7 @@ use crate::rows::oauth::SignInRules;
 use crate::rows::{Rows, row, table};
 use crate::table::KeyTable;
 use crate::topics::Topic;
-use crate::users::token_access::SsoRuleTables;
+
 use crate::{State, limits};
 
 const BARRED: CommandResult = CommandResult::Unauthorised(Unauthorised::Revoked);
@@ -96,14 +96,6 @@ impl SsoUserTable {
 
 fn bytes(groups: &[String]) -> usize {
     groups.iter().map(|group| group.len().saturating_add(1)).sum()
-}
-
-impl SsoRuleTables {
-    /// The SSO rules. Without them, no user can sign in.
-    #[must_use]
-    pub fn get(&self) -> Option<&SignInRules> {
-        self.rules.as_deref()
-    }
 }
 
 impl State {

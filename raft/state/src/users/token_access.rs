@@ -449,3 +449,11 @@ impl State {
             && self.check_not_blocked(user, &server).is_ok()
     }
 }
+
+impl SsoRuleTables {
+    /// The SSO rules. Without them, no user can sign in.
+    #[must_use]
+    pub fn get(&self) -> Option<&SignInRules> {
+        self.rules.as_deref()
+    }
+}

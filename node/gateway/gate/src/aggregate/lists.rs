@@ -25,9 +25,11 @@ const PAGES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MergedList {
     pub(super) method: &'static str,
-    /// The result's array, the field that identifies an entry, and the server's capability.
+    /// The result's field that has the entries.
     array: &'static str,
+    /// The field that identifies an entry.
     key: &'static str,
+    /// The capability that a server with this list declares.
     capability: &'static str,
 }
 
@@ -59,6 +61,8 @@ impl MergedList {
 /// A server's entries: each one's name or URI, and its JSON.
 type ListEntries = Vec<(String, String)>;
 
+/// Responds with the entries of all servers on one page. Leaves out a server whose list fails or
+/// does not fit.
 pub(super) async fn merged(
     client: &AggregateClient,
     list: MergedList,
@@ -91,7 +95,7 @@ pub(super) async fn merged(
         for (key, json) in entries.iter().flatten() {
             let shown = if list == MergedList::PROMPTS {
                 shown_name(&part.prefix, key)
-            // Qualify duplicates, pages, and URIs that could pass for another server's.
+            // Qualify duplicates, MCP Apps pages, and URIs that could pass for another server's.
             } else if times.get(&**key) > Some(&1) || split_uri(key).is_some() || is_page(key) {
                 qualified_uri(&part.prefix, key)
             } else {
@@ -173,6 +177,8 @@ async fn fetch_all(
     join_all(each.collect::<Vec<_>>()).await
 }
 
+/// Reads all pages of one server's list. `None` if that fails or exceeds a limit. A server that
+/// lacks the method has an empty list.
 async fn fetch(
     client: &AggregateClient,
     list: MergedList,

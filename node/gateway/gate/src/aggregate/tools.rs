@@ -28,8 +28,8 @@ use crate::sessions::list_store::ServerList;
 
 /// A placeholder tool for a server that lists no tools until the user has connected an account.
 const CONNECT: &str = "connect_account";
-/// A call uses a cached list of any age, unless the list lacks the tool.
-const ANY_AGE: Duration = Duration::from_hours(24);
+/// A call accepts a cached list up to this age. A name hash that the list lacks refreshes it.
+const ROUTING_LIST_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// The merged list. The search endpoint has its two tools, and those that a host needs for MCP
 /// Apps.
@@ -46,7 +46,7 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     client.count_if_locked(&parts);
     let mut own = if client.is_searching { search::definitions(&parts).into() } else { Vec::new() };
     if !client.lists_tools() {
-        return Ok(listed(client, &own, &[], 0));
+        return Ok(list_reply(client, &own, &[], 0));
     }
     gateway.health.check_writable()?;
     let known = tool_lists::refresh(client, &parts, LIST_FRESH_FOR, FIRST_LIST_WAIT).await;
@@ -72,17 +72,18 @@ pub(super) async fn list(client: &AggregateClient, message: &Message) -> Result<
     }
     if let Some(session) = &client.session {
         let mut state = session.state.lock();
-        // The tools may have changed again while this list was being built.
+        // The tools may have changed again while this list was being built. The session's stream
+        // compares them with this digest, and notifies the client if they differ.
         if state.listed.replace(digest) != Some(digest) {
             state.wake_listener();
         }
     }
     let ttl_ms = if is_whole { u32::try_from(LIST_FRESH_FOR.as_millis()).ok() } else { None };
-    Ok(listed(client, &own, &recorded, ttl_ms.unwrap_or(0)))
+    Ok(list_reply(client, &own, &recorded, ttl_ms.unwrap_or(0)))
 }
 
 /// `own` has the name and definition of each tool of the gateway itself.
-fn listed(
+fn list_reply(
     client: &AggregateClient,
     own: &[(String, String)],
     views: &[&ServerView],
@@ -108,7 +109,8 @@ fn connect_tool(part: &GrantPart) -> (String, String) {
     (name, tool.to_string())
 }
 
-/// Rewrites a call for the server whose prefix begins the tool name.
+/// Rewrites a call for the server whose prefix begins the tool name. At the search endpoint, the
+/// call may be wrapped in `tools_call`. The gateway answers its own tools itself.
 pub(super) async fn call(
     client: &AggregateClient,
     message: &Message,
@@ -130,6 +132,7 @@ pub(super) async fn call(
     let named = split_name(shown)
         .map(|(prefix, rest)| Ok::<_, Refusal>(client.part(prefix)?.zip(Some(rest))));
     let named = named.transpose()?.flatten();
+    // The page of an MCP App calls a tool by its server's own name, without a prefix.
     let of_page = match wrapped {
         None => apps::called_by_page(client, shown, named.as_ref())?,
         Some(_) => None,
@@ -190,8 +193,8 @@ async fn cached(
 
 /// Resolves a name hash to a tool name. Includes hidden tools, so that calling one is recorded as a
 /// denial.
-async fn unhashed(client: &AggregateClient, part: &GrantPart, hash: &str) -> Option<String> {
-    for age_max in [ANY_AGE, Duration::ZERO] {
+async fn tool_with_hash(client: &AggregateClient, part: &GrantPart, hash: &str) -> Option<String> {
+    for age_max in [ROUTING_LIST_AGE_MAX, Duration::ZERO] {
         let list = cached(client, part, age_max).await?;
         if let Some(at) = list.by_hash.get(hash) {
             return Some(list.tools.get((*at)?)?.name.clone());
@@ -208,7 +211,7 @@ async fn mirror_arguments(
     call: &WrappedCall<'_>,
     headers: &mut HeaderMap,
 ) -> Option<()> {
-    let list = cached(client, part, ANY_AGE).await?;
+    let list = cached(client, part, ROUTING_LIST_AGE_MAX).await?;
     let text = &list.tools.iter().find(|one| one.name == tool)?.text.json;
     let definition =
         text.contains("x-mcp-header").then(|| ToolDefinition::read(text.clone()))??;
@@ -228,7 +231,7 @@ async fn connect(client: &AggregateClient, part: &GrantPart) -> Option<Reply> {
     {
         return Some(client.own(|id| reply::tool_error(era, id, &format!("{prefix}: {}", why.0))));
     }
-    let list = cached(client, part, ANY_AGE).await?;
+    let list = cached(client, part, ROUTING_LIST_AGE_MAX).await?;
     let is_stand_in = part.grant.is_connected && list.tools.iter().all(|tool| tool.name != CONNECT);
     let text = quoted(&format!("{prefix}: the account is connected; list the tools again"));
     is_stand_in
@@ -243,9 +246,10 @@ async fn own_name(
     shown: &str,
 ) -> Option<String> {
     let tool = match hash_in(rest) {
-        Some(hash) => Box::pin(unhashed(client, part, hash)).await?,
+        Some(hash) => Box::pin(tool_with_hash(client, part, hash)).await?,
         None => rest.to_owned(),
     };
+    // The lookup used only the hash, so the rest of a shortened name must match too.
     (tool == rest || shown_name(&part.prefix, &tool) == shown).then_some(tool)
 }
 

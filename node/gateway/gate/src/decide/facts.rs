@@ -14,6 +14,8 @@ use crate::checks::{CheckCaller, CheckedData};
 use crate::grants::Grant;
 
 impl Policies {
+    /// Hashes the marks that the calls leave or test. Also notes a rule whose marks a restore has
+    /// lost: it cannot be evaluated, so it denies the call.
     pub(super) async fn hash_marks(
         &self,
         decided: &mut BatchDecision,

@@ -143,7 +143,7 @@ impl BatchDecision {
     }
 
     /// Whether any call has marks or external checks.
-    pub(super) fn has_facts(&self) -> bool {
+    pub(super) fn has_marks_or_checks(&self) -> bool {
         self.rulings.iter().any(|ruled| ruled.facts.is_some())
     }
 
@@ -178,7 +178,7 @@ impl Policies {
         {
             let policy = decided.policy.as_ref();
             *hook.question.lock() = self.replica.read(|state| {
-                super::prompt::question(state, &self.approvals, grant, policy?, call, ruled)
+                super::prompt::leave_to_prompt(state, &self.approvals, grant, policy?, call, ruled)
             });
         }
         self.approvals.prepare(grant, calls, &mut decided.rulings)

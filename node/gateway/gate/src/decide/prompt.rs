@@ -9,8 +9,9 @@ use super::ruling::CallDecision;
 use crate::call::Call;
 use crate::grants::Grant;
 
-/// The question for the user, if the prompt may answer every rule that stops this call.
-pub(super) fn question(
+/// The question for the user, if the prompt may answer every rule that stops this call. Those
+/// rules are then removed from `ruled`, so that admission requests no approval for them.
+pub(super) fn leave_to_prompt(
     state: &State,
     approvals: &Approvals,
     grant: &Grant,

@@ -7,7 +7,8 @@ use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 use super::inputs::InputSources;
 use crate::call::Call;
 
-/// The most rules that one intent carries for a call. Rules that deny come first.
+/// The most deferred rules that one intent carries for a call. Within each policy of the stack,
+/// the rules that deny come before those that ask.
 const RULES_MAX: usize = 16;
 
 /// `shadow` is the stack `active` with a shadow policy in one layer.
@@ -27,6 +28,7 @@ pub(super) fn evaluate(
         let verdict = match shadow.method(call.method()) {
             MethodDecision::Allow(permit) => Verdict::Allow(permit),
             MethodDecision::Deny(cause) => Verdict::Deny(cause),
+            // As under the active policy, a request with a notification's name is denied.
             MethodDecision::Call | MethodDecision::Drop | MethodDecision::Pass => {
                 Verdict::Deny(Cause::Method { listed: false })
             }
@@ -48,7 +50,8 @@ const fn denial(rule: String) -> ShadowRule {
     ShadowRule { rule, asks: false, seen: Vec::new(), has_uncounted_label: false }
 }
 
-/// The rules that the label counters decide, and a limit whose amount cannot be read.
+/// The rules that may still stop a call that the shadow permits. The state machine completes the
+/// decision with its label counters. A limit whose amount cannot be read is added as a denial.
 fn open_rules(
     shadow: &PolicyStack,
     active: &PolicyStack,
@@ -67,14 +70,16 @@ fn open_rules(
             has_uncounted_label: labels.any(|it| assigns(shadow, it) && !assigns(active, it)),
         }
     };
-    // A shadow asks no check and leaves no mark, so such a rule is like one on an uncounted label.
+    // A shadow asks no check and leaves no mark, so it cannot decide a rule that needs either. The
+    // empty label never reaches 1, which makes the state machine rate the rule as `unknown`.
     let open = |rule: &Deferred| match (&rule.marked, &rule.check) {
         (None, None) => open(rule),
         _ => ShadowRule { seen: vec![("".into(), 1)], has_uncounted_label: true, ..open(rule) },
     };
     let unreadable = permit.charges().iter().find(|it| it.amount.is_none());
     let unreadable = unreadable.map(|it| shadow.name_of_limit(it.limit));
-    // A shadow's limits are counted from the audit log.
+    // A shadow's limits are counted from the audit log, so their rules are left out. So is a rule
+    // whose values are all known, because it cannot match.
     let may_match =
         |rule: &&Deferred| rule.limit.is_none() && !rule.values.as_deref().is_some_and(is_known);
     let deferred = permit.deferred().iter().filter(may_match).take(RULES_MAX);

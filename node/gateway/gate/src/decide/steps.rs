@@ -93,7 +93,7 @@ impl<'a> Candidates<'a, ValuesNoted> {
         clock: &Clock,
         deadline: Moment,
     ) -> Result<Candidates<'a, MarksHashed>, Refusal> {
-        if self.decided.has_facts() {
+        if self.decided.has_marks_or_checks() {
             let left = deadline.left(clock.moment());
             Box::pin(self.policies.hash_marks(&mut self.decided, left)).await?;
         }
@@ -108,7 +108,7 @@ impl<'a> Candidates<'a, MarksHashed> {
         clock: &Clock,
         deadline: &mut Moment,
     ) -> Candidates<'a, ChecksAsked> {
-        if self.decided.has_facts() {
+        if self.decided.has_marks_or_checks() {
             let left = deadline.left(clock.moment());
             Box::pin(self.policies.ask_checks(self.grant, self.calls, &mut self.decided)).await;
             *deadline = clock.moment().after(left);

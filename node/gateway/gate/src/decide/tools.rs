@@ -31,6 +31,7 @@ pub struct PinnedTool {
 pub struct CompiledTool {
     schema: Option<Schema>,
     pub(crate) headers: ParamHeaders,
+    /// The size of the definition and its compiled schema, which counts towards the cache's size.
     bytes: usize,
 }
 
@@ -109,6 +110,7 @@ impl CompiledTools {
 
     async fn compile(&self, hash: [u8; 32], text: String) -> Result<Arc<CompiledTool>, Refusal> {
         let mut bytes = self.compiling.lock().await;
+        // Another call may have compiled it while this one waited for the lock.
         if let Some(compiled) = self.find(&hash) {
             return Ok(compiled);
         }

@@ -179,7 +179,7 @@ pub(crate) fn objects_to_move(
         let why = "name at least one server, policy or credential to move";
         return Err(AdminApiError::Team(why.to_owned()));
     }
-    let grants = listed(state.grants_against_move(&objects, to).map(|grant| &*grant.label));
+    let grants = listed(state.grants_blocking_move(&objects, to).map(|grant| &*grant.label));
     if !grants.is_empty() {
         return Err(AdminApiError::Team(format!(
             "a team's policy can be used only on that team's servers, and the move would separate \
