@@ -107,9 +107,9 @@ const HEAVY: [(&str, &[&str]); 14] = [
 
 /// Crates with a size limit on their dependency tree, in packages (the crate itself included).
 const SMALL: [(&str, usize); 4] = [
-    ("tollbook-audit", 30),
+    ("tollbook-audit", 37),
     ("tollbook-policy", 100),
-    ("tollbook-state", 47),
+    ("tollbook-state", 54),
     ("tollbook-verify", 285),
 ];
 

@@ -25,8 +25,8 @@ const TANGLED: &[&str] = &[
     "node/rules/policy/src/detect",
     "node/protocol/upstream/src/pool",
     "raft/consensus/src/quic",
+    "storage/audit/src/decode",
     "storage/audit/src/dir",
-    "storage/audit/src/read",
     "storage/report/src",
 ];
 

@@ -1,15 +1,18 @@
 //! Lists the code that may read all rows of a table that grows with the users. Anything else must
 //! use an index.
 
+use std::collections::BTreeSet;
+
 use proc_macro2::TokenStream;
 
 use crate::tokens;
 use crate::tree::{self, File};
 
-/// The state's methods that return a whole large table.
-const METHODS: &str = "counters credentials grant_histories grants grants_of_unknown_users \
-    holder_keys limits_in_use marks name_collisions object_digests objects_digest requests \
-    scim_users sealed_days sealed_values sign_ins sso_users stored_sums unprovisioned_users users";
+/// The methods of the state and of its subjects that return a whole large table.
+const METHODS: &str = "counters.iter credentials.iter day_keys.sealed_days \
+    directory.grant_histories directory.iter grants.iter grants_of_unknown_users known.holder_keys \
+    labels.stored limits_in_use marks.iter name_collisions object_digests objects_digest \
+    requests.iter scim.users sealed_values sign_ins.iter sso_users.iter unprovisioned_users";
 
 /// The large tables themselves.
 const TABLES: &str = "all counted counters credentials digests facts grant_labels grants gs \
@@ -69,38 +72,27 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
         &[
             ("state/src/access/isolation.rs", 1),
             ("state/src/access/removals.rs", 1),
-            ("state/src/approvals/outdated.rs", 4),
+            ("state/src/approvals/outdated.rs", 3),
             ("state/src/audit/evidence.rs", 2),
             ("state/src/servers/credentials.rs", 2),
-            ("state/src/users/token_access.rs", 1),
         ],
     ),
     (
         "Lists for the readers above, and of all stored rows",
         &[
             ("state/src/approvals/calls.rs", 3),
-            ("state/src/audit/day_keys.rs", 1),
-            ("state/src/audit/erasure.rs", 1),
-            ("state/src/calls/hooks.rs", 1),
-            ("state/src/calls/label_counters.rs", 2),
-            ("state/src/capacity.rs", 1),
-            ("state/src/dispatch/console.rs", 1),
-            ("state/src/dispatch/oauth.rs", 2),
-            ("state/src/dispatch/tools.rs", 2),
+            ("state/src/calls/label_counters.rs", 1),
             ("state/src/grants/parts.rs", 1),
-            ("state/src/known.rs", 1),
             ("state/src/known/table.rs", 2),
-            ("state/src/lib.rs", 3),
-            ("state/src/load.rs", 10),
+            ("state/src/load.rs", 1),
             ("state/src/load/changed_rows.rs", 1),
             ("state/src/locks/table.rs", 1),
-            ("state/src/marks.rs", 3),
+            ("state/src/marks.rs", 1),
             ("state/src/scim/gaps.rs", 1),
             ("state/src/scim/table.rs", 3),
             ("state/src/teams/view.rs", 1),
-            ("state/src/users/directory.rs", 4),
+            ("state/src/users/directory.rs", 2),
             ("state/src/users/sign_ins.rs", 1),
-            ("state/src/users/sso_users.rs", 1),
         ],
     ),
     (
@@ -108,9 +100,31 @@ const SCANNERS: &[(&str, &[(&str, usize)])] = &[
         &[
             ("state/src/approvals/terms.rs", 1),
             ("state/src/catalog/grants.rs", 3),
-            ("state/src/servers/annotations.rs", 1),
+            ("state/src/servers/annotations.rs", 3),
             ("state/src/users/import.rs", 4),
-            ("state/src/users/names.rs", 4),
+            ("state/src/users/names.rs", 2),
+        ],
+    ),
+    (
+        "A table's own list of its rows, or a small table with the same field name",
+        &[
+            ("state/src/approvals/changes.rs", 2),
+            ("state/src/audit/destinations.rs", 2),
+            ("state/src/audit/retention.rs", 1),
+            ("state/src/calls/admit/facts.rs", 1),
+            ("state/src/calls/input_rounds.rs", 1),
+            ("state/src/calls/quota.rs", 1),
+            ("state/src/checks.rs", 1),
+            ("state/src/cluster/dedup.rs", 1),
+            ("state/src/cluster/joins.rs", 2),
+            ("state/src/grants/indexes.rs", 1),
+            ("state/src/grants/issuers.rs", 1),
+            ("state/src/policies/active.rs", 1),
+            ("state/src/policies/shadows.rs", 1),
+            ("state/src/servers/definitions.rs", 1),
+            ("state/src/servers/oauth_connections.rs", 1),
+            ("state/src/servers/software.rs", 1),
+            ("state/src/users/roles.rs", 1),
         ],
     ),
     ("Reads only the first rows", &[("state/src/audit/baseline.rs", 1)]),
@@ -121,7 +135,7 @@ fn scans(file: &File) -> usize {
     let code = TokenStream::from_iter(tokens::shipped(file)).to_string().replace(' ', "");
     let is_in_state = path.starts_with("raft/state/");
     let receivers: &[&str] = if is_in_state { &["state", "self"] } else { &["state", "copy()"] };
-    let mut patterns = vec![r#".grants_after("")"#.to_owned()];
+    let mut patterns = vec![r#".grants.after_label("")"#.to_owned()];
     for receiver in receivers {
         patterns.extend(METHODS.split(' ').map(|method| format!("{receiver}.{method}()")));
     }
@@ -133,7 +147,9 @@ fn scans(file: &File) -> usize {
             }
         }
     }
-    patterns.iter().map(|pattern| code.matches(pattern).count()).sum()
+    // A scan can match two patterns, which then begin at the same place.
+    let places = patterns.iter().flat_map(|pattern| code.match_indices(pattern).map(|(at, _)| at));
+    BTreeSet::from_iter(places).len()
 }
 
 #[test]
@@ -161,9 +177,9 @@ fn only_the_listed_code_scans_a_large_table() {
 #[test]
 fn a_scan_is_told_from_a_lookup() {
     for (path, source, count) in [
-        ("node/a.rs", "state\n.grants().count(); state.grants_after(\"\");", 2),
-        ("node/a.rs", "state.grants_on(id); state.grants_after(name); permit.marks();", 0),
-        ("raft/state/src/a.rs", "self.grants.values(); self.requests(); self.gs.get(id);", 2),
+        ("node/a.rs", "state\n.grants.iter().count(); state.grants.after_label(\"\");", 2),
+        ("node/a.rs", "state.grants.after_label(name); permit.marks.iter();", 0),
+        ("raft/state/src/a.rs", "self.rows.values(); self.requests.iter(); self.gs.get(id);", 2),
     ] {
         assert_eq!(scans(&(path.to_owned(), source.to_owned())), count, "{source}");
     }

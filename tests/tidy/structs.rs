@@ -15,9 +15,9 @@ const RECORDS: [&str; 3] = ["Args", "Deserialize", "Serialize"];
 /// Exceptions to the limit: file, struct name and reason.
 const LARGE: [(&str, &str, &str); 5] = [
     (
-        "raft/state/src/dispatch/tools.rs",
-        "ToolTables",
-        "its fields are tables of the replicated state, and their indexes",
+        "storage/audit/src/record/calls.rs",
+        "IntentRecord",
+        "it is a record of data, whose fields `fields!` makes public",
     ),
     (
         "raft/state/src/lib.rs",

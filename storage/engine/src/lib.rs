@@ -21,7 +21,7 @@ mod payloads;
 mod rocks;
 mod scan;
 mod segments;
-#[cfg(feature = "rocksdb")]
+
 pub use self::engine::{
     Applied, Engine, EntryParts, Extent, FORMAT, FrameWriteResult, HeadPosition, MetaKey,
     SegmentFrame, SegmentTail, StateView, StateWrite, StateWriter, StoredRow, StoredSegmentInfo,

@@ -475,10 +475,12 @@ mod directory {
         engine.flush().unwrap();
         engine.purge_log(99, b"purged").unwrap();
         let copy = crashed.paths().database;
-        std::fs::create_dir_all(&copy).unwrap();
-        for file in std::fs::read_dir(real.paths().database).unwrap() {
-            let file = file.unwrap();
-            std::fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+        for folder in ["", "raft"] {
+            std::fs::create_dir_all(copy.join(folder)).unwrap();
+            let entries = std::fs::read_dir(real.paths().database.join(folder)).unwrap();
+            for file in entries.map(Result::unwrap).filter(|entry| entry.path().is_file()) {
+                std::fs::copy(file.path(), copy.join(folder).join(file.file_name())).unwrap();
+            }
         }
         let engine = crashed.open();
         let purged = engine.meta(MetaKey::Purged).unwrap();

@@ -1,5 +1,6 @@
-//! The rows that say where the Raft log is, and the migration of a log that an early cluster version
-//! stored as database rows. They bypass the write-ahead log too, and are durable by a flush.
+//! The rows that say where the Raft log is, and the migration of a log that an early cluster
+//! version stored as database rows. They bypass the write-ahead log too, and are durable by a
+//! flush.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
