@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use tollbook_audit::text_files;
 use tollbook_gate::decide::tools::CompiledTool;
 use tollbook_policy::json::{Json, Kind, ParseError, ProfileLimits, Value, parse};
 use tollbook_policy::{Policy, Trace, check};
@@ -237,6 +238,18 @@ pub(in crate::commands) fn text_of(path: &Path) -> Result<String, Failure> {
     decode_file(path, &bytes.map_err(|source| Failure::File { path: path.to_owned(), source })?)
 }
 
+/// Reads a file with a single call.
+pub(super) fn one_call(path: &Path) -> Result<Vec<u8>, Failure> {
+    let bytes = read_limited(open(path)?, FILE_BYTES_MAX);
+    Ok(as_calls(&bytes.map_err(|source| Failure::File { path: path.to_owned(), source })?))
+}
+
+/// Decodes a file of calls. Bytes that are no text stay as they are: the calls with them are then
+/// reported as malformed, as a gateway would report them.
+fn as_calls(bytes: &[u8]) -> Vec<u8> {
+    text_files::decode(bytes).map_or_else(|_| bytes.to_vec(), |text| text.into_owned().into_bytes())
+}
+
 /// Passes each call of a file to `show` with its line number, and returns whether there were any.
 /// The file has one call per line, which is streamed, or is a JSON array or a sequence of objects.
 pub(super) fn each_call(
@@ -260,7 +273,7 @@ pub(super) fn each_call(
                 let why = "it is larger than 256 MiB; save it in UTF-8 with one call per line";
                 return Err(failed(io::Error::new(io::ErrorKind::InvalidData, why)));
             }
-            return each_of_document(decode_file(path, &bytes)?.as_bytes(), number, show);
+            return each_of_document(&as_calls(&bytes), number, show);
         }
         if !line.is_empty() {
             any = true;

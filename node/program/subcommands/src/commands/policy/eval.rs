@@ -15,7 +15,7 @@ use tollbook_policy::{Schema, is_label};
 
 use super::call::{
     ALLOW, CallEvaluation, MalformedCall, OfflineCall, OfflineEvaluator, each_call, no_calls,
-    text_of,
+    one_call, text_of,
 };
 use super::trace;
 use crate::commands::{Exit, Failure, Output, findings, out};
@@ -92,7 +92,7 @@ pub(in crate::commands) fn run(eval: &Eval, asked: Option<Output>) -> Result<Exi
     let printed = if eval.jsonl {
         each_call(&eval.call, |_, bytes| print(bytes))
     } else {
-        text_of(&eval.call).map(String::into_bytes).and_then(&mut print).map(|()| true)
+        one_call(&eval.call).and_then(&mut print).map(|()| true)
     };
     if matches!(printed, Ok(false)) {
         out::warn(&no_calls(&eval.call));
