@@ -18,7 +18,7 @@ use crate::codec::CodecError;
 use crate::command::{Micros, SIGNED_BACKUPS};
 use crate::effects::Write;
 use crate::rows::encoding::raw_key;
-use crate::rows::{ComputedRow, MetaRow, Row, RowKind, table};
+use crate::rows::{ComputedRow, MetaRow, Row, RowKind, row, table};
 use crate::{DiskDayKey, State, codec};
 
 pub use self::archive::{DAY_KEY_INDEX_ROWS, DayKeyIndex, HEAD_ROW, RowId};

@@ -1,7 +1,7 @@
 //! A minimal blocking HTTP/1.1 client. Each `headers` parameter consists of complete header lines.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 
 use serde_json::Value;
 
@@ -117,9 +117,11 @@ pub fn try_begin(method: &str, url: &str, headers: &str, body: &str) -> io::Resu
     Ok(connection.stream)
 }
 
-/// Like [`try_begin`], for a server that must be running on the loopback address.
+/// Like [`try_begin`], for a server that must be running on a loopback address.
 pub fn begin(method: &str, url: &str, headers: &str, body: &str) -> TcpStream {
-    assert!(url.starts_with("http://127.0.0.1:"), "{url}");
+    let host = url.strip_prefix("http://").and_then(|rest| rest.split(':').next());
+    let address = host.and_then(|host| host.parse::<Ipv4Addr>().ok());
+    assert!(address.is_some_and(|address| address.is_loopback()), "{url}");
     try_begin(method, url, headers, body).unwrap()
 }
 

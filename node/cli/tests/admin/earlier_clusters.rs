@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use tollbook_kit::mock::{self, MockAction, MockUpstream};
-use tollbook_kit::{Node, eventually, http, text};
+use tollbook_kit::{Node, eventually, http, text, tollbook};
 use tollbook_state::command::MAX_CLUSTER_VERSION;
 
 /// The calls that the grant `kept` had made, of which the third node has three.
@@ -69,7 +69,7 @@ fn check_upgraded(folder: &Path, nodes: &mut [Node; 3]) {
     }
     for node in nodes {
         node.terminate();
-        let verified = node.run(&["audit", "verify"]);
+        let verified = tollbook().args(["audit", "verify"]).arg(&node.dir).output().unwrap();
         assert!(verified.status.success(), "{verified:?}");
     }
 }

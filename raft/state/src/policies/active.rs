@@ -4,11 +4,11 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use tollbook_audit::actions::AdminAction;
-use tollbook_audit::text_files::without_mark;
-
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+
+use tollbook_audit::actions::AdminAction;
+use tollbook_audit::text_files::without_mark;
 
 use crate::audit::admin_records::AdminChange;
 use crate::audit::describe::{DescribedFields, digest};

@@ -13,7 +13,8 @@ use crate::audit::entry::Entry;
 use crate::codec::CodecError;
 use crate::topics::Changed;
 
-/// Declares a table, beside the struct that holds it. Its name must be in `rows/list.rs`.
+/// Declares a table, beside the struct that holds it. Its name must be in `rows/list.rs`, and
+/// `rows::row` in scope.
 ///
 /// | Field | Meaning |
 /// |---|---|
@@ -57,7 +58,7 @@ macro_rules! table {
         insert: $insert:expr;
         $(topics: $topics:expr;)?
     ) => {
-        impl $crate::rows::DeclaredTable for $crate::rows::row::$name {
+        impl $crate::rows::DeclaredTable for row::$name {
             type Key = $key;
             type Value = $value;
             const PREFIX: &[u8] = $prefix;

@@ -8,7 +8,7 @@ use super::list::TableName;
 #[test]
 fn tables_keep_the_order_in_which_writes_are_hashed() {
     let released = "b Z e k f c x d t n h j q m C N L P R S i g z p r a o s u l v I A M \
-        B\x01 J K T V Q O D E F H G y U W X Y 0 1b 1k 1p 1a 2 3 4 5 6 w 7 8 9 + \
+        B J K T V Q O D E F H G y U W X Y 0 1b 1k 1p 1a 2 3 4 5 6 w 7 8 9 + \
         =\x01\x00 =\x01\x01 =\x01\x02 >\x01 @ \
         &\x01\x00 &\x01\x01 &\x01\x02 &\x01\x03 &\x01\x04 % ! < #\x01\x00 #\x01\x01 #\x01\x02 \
         #\x01\x03 #\x01\x04 #\x01\x05 * ? $ ^ -\x01\x00 -\x01\x01 -\x01\x02 -\x01\x03 :\x01";

@@ -1,8 +1,8 @@
 //! Sign-ins that begin with an ID-JAG, under command orders that only races produce.
 
 use tollbook_state::command::{
-    AssertedGroups, AssertedSignIn, Command, GrantId, IssuerCommand, IssuerKeys, IssuerSettings,
-    IssuerUse, OAuthCommand, SignInAssertion, SignedIn, Subject,
+    AssertedGroups, AssertedSignIn, Command, GrantId, IDENTITY, IssuerCommand, IssuerKeys,
+    IssuerSettings, IssuerUse, OAuthCommand, SignInAssertion, SignedIn, Subject,
 };
 use tollbook_state::{CommandResult, Micros};
 
@@ -33,6 +33,10 @@ fn sign_in(number: u8, revision: u64, owner: &str) -> Command {
 
 /// A world with SSO rules and the issuer `idp`, and that issuer's revision.
 fn world() -> (World, u64) {
+    world_from(World::newest())
+}
+
+fn world_from(mut world: World) -> (World, u64) {
     let settings = IssuerSettings {
         issuer: "https://login.example".into(),
         usage: IssuerUse::IdJag,
@@ -45,7 +49,6 @@ fn world() -> (World, u64) {
     };
     let trust =
         IssuerCommand::Put { actor: "admin".into(), name: "idp".into(), settings, expected: 0 };
-    let mut world = World::newest();
     world.run(vec![rules("{}").into(), trust.into()]);
     let revision = world.state.issuers.get("idp").unwrap().revision;
     (world, revision)
@@ -56,7 +59,7 @@ pub(crate) fn commands() -> [(&'static str, Command); 1] {
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let (mut world, revision) = world();
+    let (mut world, revision) = world_from(World::of_version(IDENTITY));
     world.one(sign_in(0, revision, "ann"));
     let rows = world.rows.into_iter();
     let rows = rows.filter(|(key, _)| key.starts_with(b"1a"));

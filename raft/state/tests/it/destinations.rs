@@ -85,8 +85,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 
 /// A checkpointed audit log that is two days old with a retention of one day, and the time of its
 /// records.
-fn old_log() -> (World, Micros) {
-    let mut world = World::newest();
+fn old_log(mut world: World) -> (World, Micros) {
     world.run(vec![retention(Some(DAY)), Command::Seal]);
     let since = world.state.now();
     world.wait(2 * DAY);
@@ -95,7 +94,7 @@ fn old_log() -> (World, Micros) {
 
 /// The rows of this module, for the golden files.
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let (mut world, since) = old_log();
+    let (mut world, since) = old_log(World::of_version(DESTINATIONS));
     let [_, _, expired, _] = prunings(2, since);
     world.run(vec![
         expired,
@@ -131,7 +130,7 @@ fn a_position_moves_only_forward_under_its_own_revision_and_writes_no_record() {
 
 #[test]
 fn only_the_recorded_override_prunes_what_an_export_needs() {
-    let (mut world, since) = old_log();
+    let (mut world, since) = old_log(World::newest());
     world.run(vec![
         destination("siem", DestinationKind::Http),
         destination("chat", DestinationKind::Slack),
@@ -152,7 +151,7 @@ fn only_the_recorded_override_prunes_what_an_export_needs() {
 
 #[test]
 fn automatic_pruning_deletes_only_expired_records_once_a_day() {
-    let (mut world, since) = old_log();
+    let (mut world, since) = old_log(World::newest());
     let prune = |world: &mut World, before, since| world.one(prunings(before, since)[2].clone());
     assert_eq!(prune(&mut world, 2, Micros(since.0 + DAY + HOUR)), CommandResult::Stale);
     assert_recorded(&prune(&mut world, 2, since));
@@ -166,7 +165,7 @@ fn automatic_pruning_deletes_only_expired_records_once_a_day() {
 
 #[test]
 fn no_command_prunes_into_a_hold() {
-    let (mut world, since) = old_log();
+    let (mut world, since) = old_log(World::newest());
     for held in [hold(&["ann"], None, None), hold(&[], Some(since.0), Some(since.0 + 1))] {
         world.one(held);
         for command in prunings(2, since) {

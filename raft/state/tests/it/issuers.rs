@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use tollbook_state::command::{
-    Command, GrantId, GrantPut, GrantRotate, IntentField, IssuerCommand, IssuerKeys, IssuerProof,
-    IssuerRule, IssuerSettings, IssuerUse, TokenHash,
+    Command, GrantId, GrantPut, GrantRotate, IDENTITY, IntentField, IssuerCommand, IssuerKeys,
+    IssuerProof, IssuerRule, IssuerSettings, IssuerUse, TokenHash,
 };
 use tollbook_state::{CommandResult, Micros, Unauthorised};
 
@@ -76,7 +76,10 @@ fn workload_grant() -> GrantPut {
 
 /// A world with the issuer and its grant, and the issuer's revision.
 fn trusting() -> (World, u64) {
-    let mut world = World::newest();
+    trusting_from(World::newest())
+}
+
+fn trusting_from(mut world: World) -> (World, u64) {
     world.run(vec![Command::GrantPut(workload_grant()), put(settings(), 0)]);
     let revision = world.state.issuers.get("ci").unwrap().revision;
     (world, revision)
@@ -92,7 +95,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let rows = trusting().0.rows.into_iter();
+    let rows = trusting_from(World::of_version(IDENTITY)).0.rows.into_iter();
     rows.filter(|(key, _)| key[0] == b'%').map(|row| ("issuer", row))
 }
 

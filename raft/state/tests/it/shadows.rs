@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use tollbook_state::CommandResult;
 use tollbook_state::command::{
-    Command, IntentField, PolicyDigest, STALE_CHANGES, ShadowCommand, ShadowRule, ShadowRuling,
+    Command, IntentField, PolicyDigest, SHADOWS, STALE_CHANGES, ShadowCommand, ShadowRule,
+    ShadowRuling,
 };
 
 use crate::world::{World, allow, call, intent, policy_put};
@@ -45,7 +46,9 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let rows = world().rows.into_iter().filter(|(key, _)| key[0] == b'0');
+    let mut world = World::of_version(SHADOWS);
+    world.one(put("p"));
+    let rows = world.rows.into_iter().filter(|(key, _)| key[0] == b'0');
     rows.map(|row| ("shadow", row))
 }
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use tollbook_state::State;
 use tollbook_state::command::{
-    CallContext, Command, Handle, IntentField, OAuthCommand, OutcomeField, Status,
+    CLIENT_VIEWS, CallContext, Command, Handle, IntentField, OAuthCommand, OutcomeField, Status,
 };
 
 use crate::world::{GRANT, World, allow, call, ended, intent};
@@ -35,7 +35,10 @@ fn reports(id: u8, end: Status) -> Command {
 }
 
 fn with_task() -> World {
-    let mut world = World::newest();
+    with_task_from(World::newest())
+}
+
+fn with_task_from(mut world: World) -> World {
     world.admit(1, Vec::new());
     world.run(vec![Command::HandlesPut { grant: GRANT, handles: vec![TASK] }, started()]);
     world
@@ -50,7 +53,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
 }
 
 pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))> {
-    let mut world = with_task();
+    let mut world = with_task_from(World::of_version(CLIENT_VIEWS));
     world.one(Command::OAuth(Box::new(OAuthCommand::RulesPut {
         actor: "admin".into(),
         text: "{}".into(),

@@ -160,7 +160,7 @@ fn a_call_has_the_approvals_of_its_own_request() {
 fn an_argument_filter_counts_the_calls_that_it_cannot_compare() {
     let mut log = TestLog::new();
     let stored = |plain: &str| format!(r#"{ALLOW},{PAYLOAD},"plain":{}"#, json!(plain));
-    let large = log.intent("ann", "pay", &stored("{\n\"amount\": 12000}"));
+    let large = log.intent("ann", "pay", &stored("{⏎\"amount\": 12000}"));
     log.outcome(&large, "ok", &format!(r#",{PAYLOAD},"plain":"not json""#));
     log.intent("ann", "pay", &stored(r#"{"amount":5}"#));
     log.intent("ann", "pay", &format!("{ALLOW},{PAYLOAD}"));

@@ -130,7 +130,8 @@ impl PayloadSource for PlainField {
     fn read(&mut self, index: u64, record: &[u8]) -> Option<PayloadLine> {
         let record: serde_json::Value = serde_json::from_slice(record).unwrap();
         record.get("payload")?;
-        let value = record["plain"].as_str().map(str::to_owned);
+        // A record cannot have a line break, so the tests write a symbol for it.
+        let value = record["plain"].as_str().map(|text| text.replace('⏎', "\n"));
         Some(PayloadLine {
             index,
             missing: value.is_none().then(|| "erased".to_owned()),

@@ -42,7 +42,7 @@ fn a_lost_or_damaged_summary_is_built_again() {
     let mut log = TestLog::new();
     let all: Vec<_> = (0..300).map(|_| log.intent("ann", "get", DENY)).collect();
     let ids = |fields| {
-        let log = log.open().with_block_bytes(50_000);
+        let log = log.open().with_block_bytes(65_000);
         let (rows, _) = run(log, &super::log::query(filter(fields))).unwrap();
         rows.into_iter().map(|row| row.call).collect::<Vec<_>>()
     };
