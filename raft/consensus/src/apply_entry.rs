@@ -14,6 +14,7 @@ use tollbook_state::{
 };
 use tollbook_storage::{Engine, FrameWriteResult, MetaKey, SegmentFrame};
 
+use crate::codec::{AppliedMark, encode_mark};
 use crate::fatal::{Fatal, FatalFailure};
 use crate::state::SharedState;
 use crate::stats::{StatCounters, add};
@@ -50,13 +51,13 @@ impl DecodedEntry {
 }
 
 impl<E: Engine> EntryApplier<E> {
-    /// `mark` is stored with the entry's rows. Returns the entry's effects, and the number of bytes
-    /// that were added to the audit log and its payloads.
+    /// `mark` is stored with the entry's rows, if it writes any. Returns the entry's effects, and the
+    /// number of bytes that were added to the audit log and its payloads.
     pub(crate) fn apply(
         &self,
         entry: &LogEntry,
         mut decoded: DecodedEntry,
-        mark: &[u8],
+        mark: &AppliedMark,
     ) -> io::Result<(Effects, u64)> {
         self.fatal.check()?;
         let index = entry.log_id.index;
@@ -82,9 +83,11 @@ impl<E: Engine> EntryApplier<E> {
         let bytes = payload_bytes + self.write_frames(&effects.frames)?;
         // A crash here leaves frames ahead of the state. The replay compares them and finds them
         // equal.
-        let written = self.engine.apply(index, mark, &effects.writes);
-        written.map_err(|error| self.fatal.fail(error))?;
-        // A crash before the next flush loses the entry's rows, which the replay restores.
+        if !effects.writes.is_empty() {
+            let written = self.engine.apply(index, &encode_mark(mark), &effects.writes);
+            written.map_err(|error| self.fatal.fail(error))?;
+            // A crash before the next flush loses these rows, which the replay restores.
+        }
         Ok((effects, bytes))
     }
 

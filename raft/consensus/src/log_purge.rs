@@ -151,7 +151,7 @@ impl<E: Engine> LogPurger<E> {
         })
     }
 
-    /// Returns whether the entries up to `upto` are gone. They stay until they are applied.
+    /// Returns whether the entries up to `upto` are gone. They stay until their rows are written.
     async fn flush_and_purge(&self, upto: u64) -> Option<bool> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         if applied.is_none_or(|applied| applied.index < upto) {
@@ -163,7 +163,11 @@ impl<E: Engine> LogPurger<E> {
             let fatal = self.fatal.clone();
             let counters = Arc::clone(&self.counters);
             let flush = move || flush_state(&*engine, &fatal, &counters);
-            self.away.run(flush).await?.ok()?;
+            let flushed = self.away.run(flush).await?.ok()?;
+            // The rows of the newest calls are written with the next seal.
+            if flushed < Some(upto) {
+                return Some(false);
+            }
         }
         // A crash here leaves entries that no replay needs; they are purged after the restart.
         self.request_purge(upto).await?;

@@ -75,7 +75,7 @@ pub(crate) struct SnapshotChunk {
 }
 
 impl StateCopy {
-    /// Starts a copy of the current state, and returns it with its mark. Only the state machine
+    /// Starts a copy of the stored state, and returns it with its mark. Only the state machine
     /// calls this, so no entry is applied meanwhile.
     pub(crate) async fn begin<E: Engine>(
         engine: &Arc<E>,

@@ -64,8 +64,10 @@ pub(crate) type ConsensusCore<E> = openraft::Raft<TypeConfig, StateMachine<E>>;
 pub(crate) struct StateMachine<E> {
     engine: Arc<E>,
     state: SharedState,
-    /// The mark stored with the state. `None` before the first entry.
-    mark: Option<AppliedMark>,
+    /// The last applied entry. `None` before the first one.
+    mark: Option<Arc<AppliedMark>>,
+    /// The last entry that has written its rows. A flush or a snapshot has the state of that entry.
+    stored_index: u64,
     applier: Arc<EntryApplier<E>>,
     /// Whether openraft has built or installed a snapshot.
     snapshot: bool,
@@ -106,7 +108,8 @@ impl<E: Engine> StateMachine<E> {
         Ok(Self {
             engine,
             state,
-            mark,
+            stored_index: mark.as_ref().map_or(0, |mark| mark.applied.index),
+            mark: mark.map(Arc::new),
             applier,
             snapshot: false,
             installed: SnapshotCount::default(),
@@ -129,7 +132,7 @@ impl<E: Engine> StateMachine<E> {
         let place = place_of(&entry.payload);
         let logged = codec::payload_bytes(&entry);
         let index = entry.log_id.index;
-        let mark = codec::encode_mark(self.advance(&entry));
+        let mark = self.advance(&entry);
         let applier = Arc::clone(&self.applier);
         let batch = place.and_then(|place| self.outlets.waiters.take_proposed(place));
         let mut decoded = DecodedEntry { place, batch };
@@ -148,17 +151,18 @@ impl<E: Engine> StateMachine<E> {
         catch_unwind(AssertUnwindSafe(|| applied.map(notify))).ok()
     }
 
-    fn advance(&mut self, entry: &LogEntry) -> &AppliedMark {
+    fn advance(&mut self, entry: &LogEntry) -> Arc<AppliedMark> {
         let applied = entry.log_id;
-        let mark = self.mark.get_or_insert_with(|| AppliedMark {
-            applied,
-            membership: StoredMembership::default(),
+        let shared = self.mark.get_or_insert_with(|| {
+            Arc::new(AppliedMark { applied, membership: StoredMembership::default() })
         });
+        // The previous entry has released its handle, so this copies nothing.
+        let mark = Arc::make_mut(shared);
         mark.applied = applied;
         if let EntryPayload::Membership(membership) = &entry.payload {
             mark.membership = StoredMembership::new(Some(applied), membership.clone());
         }
-        mark
+        Arc::clone(shared)
     }
 
     /// Counts the entry's writes, and requests a flush, a sync or a seal when one is due.
@@ -170,7 +174,12 @@ impl<E: Engine> StateMachine<E> {
         unflushed.entries += 1;
         unflushed.frame_bytes += frame_bytes;
         let replay = self.outlets.replay;
-        let flush = unflushed.bytes > replay.bytes || unflushed.entries > replay.entries;
+        let is_stored = !effects.writes.is_empty();
+        if is_stored {
+            self.stored_index = index;
+        }
+        let is_due = unflushed.bytes > replay.bytes || unflushed.entries > replay.entries;
+        let flush = is_stored && is_due;
         let sync = unflushed.frame_bytes > SYNC_SEGMENTS_BYTES;
         let seal = effects.sealed.clone().map(|sealed| PendingSeal { index, sealed });
         if flush {
@@ -307,23 +316,24 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         let index = mark.applied.index;
         self.outlets.progress.send_replace(Progress { index });
         self.outlets.changes.publish(Changed::all());
-        self.mark = Some(mark);
+        self.stored_index = index;
+        self.mark = Some(Arc::new(mark));
         self.snapshot = true;
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let Some(mark) = self.mark.as_ref() else {
-            return Ok(None);
-        };
-        if !self.snapshot {
+        if self.mark.is_none() || !self.snapshot {
             return Ok(None);
         }
         let StateMachineOutputs { away, fatal, held, .. } = &self.outlets;
-        let hold = held.behind(mark.applied.index);
+        // No later entry is purged, because a purge follows a flush of the stored state.
+        let hold = held.behind(self.stored_index);
         let (copy, copied) = StateCopy::begin(&self.engine, away, fatal, hold).await?;
-        assert_eq!(copied, *mark, "nothing is applied meanwhile");
-        Ok(Some(Snapshot { meta: self.snapshot_meta(), snapshot: SnapshotContent::Copy(copy) }))
+        assert_eq!(copied.applied.index, self.stored_index, "nothing is applied meanwhile");
+        let meta =
+            SnapshotMeta { last_log_id: Some(copied.applied), last_membership: copied.membership };
+        Ok(Some(Snapshot { meta, snapshot: SnapshotContent::Copy(copy) }))
     }
 }
 

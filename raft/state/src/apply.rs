@@ -18,7 +18,7 @@ use crate::command::{
     APPROVAL_TERMS, AdminCommand, Batch, Command, GARBAGE_COLLECTION, IntentField, IntentParts,
     Micros, OutcomeField, OutcomeParts,
 };
-use crate::effects::{ApprovalFailure, Bound, CommandResult, Effects, Receipts, Rejection, Write};
+use crate::effects::{ApprovalFailure, Bound, CommandResult, Effects, Receipts, Rejection};
 use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, MarkedRows, Membership};
 use crate::{State, codec, limits};
@@ -385,11 +385,7 @@ impl State {
 
     fn effects(&mut self, mut entry: Entry) -> Effects {
         let frames = entry.take_frames();
-        let mut writes: Vec<Write> =
-            entry.dirty.iter().map(|row| (row.key(), row.value(self))).collect();
-        writes.append(&mut entry.disk_writes);
-        self.digest_writes(&mut writes);
-        self.tracker.note(&entry);
+        let writes = self.take_writes(&mut entry);
         for row in entry.dirty.iter() {
             row.add_topics(self, &mut entry.changed);
         }

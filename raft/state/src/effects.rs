@@ -21,8 +21,9 @@ pub type Write = (Vec<u8>, Option<Vec<u8>>);
 pub struct Effects {
     /// The entry's replicated time.
     pub t: Micros,
-    /// All changed rows in row order, always including the meta row. They must be written
-    /// atomically.
+    /// The rows that have changed since the last entry that had writes, including the meta row.
+    /// They must be written in order, and atomically. If there are none, the stored state must stay
+    /// at that earlier entry.
     pub writes: Vec<Write>,
     /// Frames for the audit log, in order.
     pub frames: Vec<Frame>,

@@ -211,6 +211,7 @@ pub struct State {
 
     /// A running digest of all writes, from [`command::DIGESTS`] on.
     written: Option<[u8; 32]>,
+    unwritten: load::unwritten_rows::UnwrittenRows,
     tracker: load::changed_rows::RowTracker,
     /// Only in tests.
     lowered_limit: Option<SystemLimit>,

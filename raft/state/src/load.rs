@@ -2,6 +2,7 @@
 
 mod archive;
 pub(crate) mod changed_rows;
+pub(crate) mod unwritten_rows;
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -36,7 +37,7 @@ table! {
     };
 }
 
-// The digest covers an entry's marked rows, so `digest_writes` writes this one after them.
+// The digest covers the other rows that are written, so `digest_writes` writes this one after them.
 table! {
     Written: () => [u8; 32], in |state| ComputedRow(state.written);
     key: b"w" + raw_key;

@@ -9,7 +9,6 @@
 mod format_file;
 mod migration;
 mod options;
-mod pending;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -47,7 +46,6 @@ use crate::payload_folder::PayloadFolder;
 use crate::payloads::PayloadStore;
 use crate::segments::Segments;
 
-use self::pending::PendingRows;
 use self::state::{RocksStateView, StagedFile};
 
 const LOG: &str = "log";
@@ -95,7 +93,6 @@ pub struct Rocks {
 #[derive(Debug, Default)]
 struct FlushState {
     applied: Option<u64>,
-    pending: PendingRows,
     unflushed_bytes: u64,
 }
 
@@ -184,7 +181,6 @@ impl Rocks {
         let families = FAMILIES.map(|name| self.family(name));
         let families: Vec<_> = families.iter().collect();
         let mut gateway = self.gateway.lock();
-        gateway.unflushed_bytes += self.write_rows(&mut gateway.pending)?;
         self.payloads.sync()?;
         self.audit_log().sync()?;
         // A node may apply what its peers have committed before its own log is synced.
@@ -257,8 +253,8 @@ impl Drop for Rocks {
     /// best effort: a graceful stop has already flushed, and otherwise the Raft log is replayed.
     fn drop(&mut self) {
         let synced = self.audit_log().sync().and_then(|()| self.payloads.sync());
-        if let Err(error) = synced.and_then(|()| self.write_pending()) {
-            tracing::error!(%error, "cannot save the audit log or the state while closing");
+        if let Err(error) = synced {
+            tracing::error!(%error, "cannot save the audit log while closing");
         }
     }
 }
@@ -315,14 +311,23 @@ impl Engine for Rocks {
     }
 
     fn apply(&self, index: u64, mark: &[u8], writes: &[StateWrite]) -> Result<(), EngineError> {
+        let family = self.family(STATE);
+        let mut batch = WriteBatch::default();
+        batch.put_cf(&family, [MARK], mark_value(index, mark));
+        let mut key = Vec::new();
+        for (row, value) in writes {
+            row_key(&mut key, row);
+            match value {
+                Some(value) => batch.put_cf(&family, &key, value),
+                None => batch.delete_cf(&family, &key),
+            }
+        }
+        let bytes = batch.size_in_bytes() as u64;
         let mut gateway = self.gateway.lock();
-        gateway.pending.add(mark_value(index, mark), writes);
+        let written = self.db.write_opt(batch, &options::without_log());
+        written.map_err(|source| store("write the state", source))?;
         // A crash here, or any time before a flush, loses whole entries; the log replays them.
         gateway.applied = Some(index);
-        if !gateway.pending.is_full() {
-            return Ok(());
-        }
-        let bytes = self.write_rows(&mut gateway.pending)?;
         drop(gateway);
         self.count_unflushed(bytes)
     }
@@ -336,12 +341,10 @@ impl Engine for Rocks {
     }
 
     fn view(&self) -> Result<Box<dyn StateView + '_>, EngineError> {
-        self.write_pending()?;
         Ok(Box::new(RocksStateView::new(self)?))
     }
 
     fn applied(&self) -> Result<Option<Applied>, EngineError> {
-        self.write_pending()?;
         let row = self
             .db
             .get_cf(&self.family(STATE), [MARK])
@@ -350,7 +353,6 @@ impl Engine for Rocks {
     }
 
     fn each_row(&self, show: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), EngineError> {
-        self.write_pending()?;
         let mode = IteratorMode::From(&[ROW], Direction::Forward);
         for row in self.db.iterator_cf(&self.family(STATE), mode) {
             let (key, value) = row.map_err(|source| store("read the state", source))?;

@@ -40,6 +40,9 @@ pub(crate) struct Entry {
     pub(crate) applies_files: bool,
     /// Writes to rows that are not in memory, in order.
     pub(crate) disk_writes: Vec<Write>,
+    /// The rows of earlier entries, if this one has a seal.
+    pub(crate) writes_before_seal: Vec<Write>,
+    recorded: RecordedKinds,
     /// Records that have no frame yet.
     pending: Vec<Vec<u8>>,
     frames: Vec<Frame>,
@@ -49,6 +52,14 @@ pub(crate) struct Entry {
     pub(crate) sealed: Option<TreeHead>,
     /// Only the topics that depend on a former value. The others follow from `dirty`.
     pub(crate) changed: Changed,
+}
+
+/// What an entry has recorded so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RecordedKinds {
+    Nothing,
+    OnlyCalls,
+    Others,
 }
 
 /// The node that proposed a batch, and that node's boot ID.
@@ -74,6 +85,8 @@ impl Entry {
             has_admin_record: false,
             applies_files: false,
             disk_writes: Vec::new(),
+            writes_before_seal: Vec::new(),
+            recorded: RecordedKinds::Nothing,
             pending: Vec::new(),
             frames: Vec::new(),
             payloads: Vec::new(),
@@ -87,6 +100,11 @@ impl Entry {
     /// An entry that is never committed, for changes to a copy of the state or to a loading one.
     pub(crate) fn uncommitted(t: Micros) -> Self {
         Self::new(EntryMeta { term: 0, log_index: 0, node: 0, stamp: None }, t)
+    }
+
+    /// Whether the entry has records, and all of them are intents or outcomes.
+    pub(crate) const fn records_only_calls(&self) -> bool {
+        matches!(self.recorded, RecordedKinds::OnlyCalls) && self.sealed.is_none()
     }
 
     /// The size of the records that have no frame yet.
@@ -122,6 +140,9 @@ impl State {
             t: entry.t,
             node: entry.meta.node,
         };
+        let is_of_call = matches!(record, Record::Intent(_) | Record::Outcome(_));
+        let kind = if is_of_call { RecordedKinds::OnlyCalls } else { RecordedKinds::Others };
+        entry.recorded = entry.recorded.max(kind);
         // Large enough for a usual record, so that it is not moved while it grows.
         let is_intent = matches!(record, Record::Intent(_));
         let mut bytes = Vec::with_capacity(if is_intent { 2048 } else { 512 });
@@ -168,6 +189,7 @@ impl State {
     /// the previous checkpoint, and with two in one entry the first would never be signed.
     pub(crate) fn seal(&mut self, entry: &mut Entry) -> CommandResult {
         if entry.sealed.is_none() {
+            self.write_earlier_rows(entry);
             self.record_state_digest(entry);
         }
         self.close_frames(entry);

@@ -31,9 +31,13 @@ impl ChangedRows {
     }
 }
 
-/// `None` while no rows are noted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RowTracker(Option<ChangedRows>);
+pub(crate) struct RowTracker {
+    /// `None` while no rows are noted.
+    changed: Option<ChangedRows>,
+    /// Whether `changed` has all unwritten rows, so that their next change needs no lookup.
+    has_unwritten_rows: bool,
+}
 
 impl PartialEq for RowTracker {
     fn eq(&self, _: &Self) -> bool {
@@ -42,22 +46,35 @@ impl PartialEq for RowTracker {
 }
 
 impl RowTracker {
-    pub(crate) fn note(&mut self, entry: &Entry) {
-        let Some(changed) = &mut self.0 else {
+    /// Notes the rows of an entry that leaves none unwritten.
+    pub(crate) fn note_entry(&mut self, entry: &Entry) {
+        if let Some(changed) = &mut self.changed {
+            changed.has_news |= entry.has_admin_record;
+        }
+        entry.dirty.iter().for_each(|row| self.note(row));
+        self.has_unwritten_rows = true;
+    }
+
+    /// `is_repeated` if the row has been unwritten since an earlier entry.
+    pub(crate) fn note_unwritten(&mut self, row: &Row, is_repeated: bool) {
+        if !(is_repeated && self.has_unwritten_rows) {
+            self.note(row);
+        }
+    }
+
+    fn note(&mut self, row: &Row) {
+        let Some(changed) = &mut self.changed else {
             return;
         };
-        changed.has_news |= entry.has_admin_record;
-        for row in entry.dirty.iter() {
-            if *row == Row::Meta(()) || row.archive_place() == ArchivePlace::Elsewhere {
-                continue;
-            }
-            changed.has_news |= !matches!(row, Row::Seen(..));
-            if !changed.rows.contains(row) {
-                changed.rows.insert(row.clone());
-            }
+        if *row == Row::Meta(()) || row.archive_place() == ArchivePlace::Elsewhere {
+            return;
+        }
+        changed.has_news |= !matches!(row, Row::Seen(..));
+        if !changed.rows.contains(row) {
+            changed.rows.insert(row.clone());
         }
         if changed.rows.len() > CHANGED_ROWS_MAX {
-            self.0 = None;
+            self.changed = None;
         }
     }
 }
@@ -66,14 +83,15 @@ impl State {
     /// The rows that have changed since this last returned news. `None` if they are not known: at
     /// the first call, after a snapshot, or if there were too many.
     pub fn take_changed_rows(&mut self) -> Option<ChangedRows> {
-        match &self.tracker.0 {
+        self.tracker.has_unwritten_rows = false;
+        match &self.tracker.changed {
             Some(changed) if !changed.has_news => Some(changed.clone()),
-            Some(_) | None => self.tracker.0.replace(ChangedRows::default()),
+            Some(_) | None => self.tracker.changed.replace(ChangedRows::default()),
         }
     }
 
     /// Ends the work that [`Self::take_changed_rows`] has begun.
     pub fn stop_noting_rows(&mut self) {
-        self.tracker.0 = None;
+        self.tracker.changed = None;
     }
 }

@@ -69,6 +69,12 @@ macro_rules! tables {
                 }
             }
 
+            pub(crate) fn exists(&self, state: &State) -> bool {
+                match self {
+                    $(Self::$name(key) => row::$name::rows(state).find_row(key).is_some(),)*
+                }
+            }
+
             /// The stored value, if the row exists.
             pub(crate) fn value(&self, state: &State) -> Option<Vec<u8>> {
                 match self {

@@ -1,6 +1,6 @@
 //! The types that hold a declared table's rows. They read like the collections inside them, and
-//! every way to change a row takes the [`Entry`] and marks the row in it. The entry then writes the
-//! marked rows, so none can be forgotten.
+//! every way to change a row takes the [`Entry`] and marks the row in it. That entry or a later one
+//! writes the marked rows, so none can be forgotten.
 //!
 //! A marked row is written even if its value is the same, and the audit log has a hash of all
 //! writes. So which rows a command marks is part of the stored format.
@@ -22,14 +22,20 @@ use crate::table::{InlineTable, StateTable, ValueSlot};
 
 /// The rows that an entry has changed, in the order in which they are written.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MarkedRows(BTreeSet<Row>);
+pub(crate) struct MarkedRows {
+    rows: BTreeSet<Row>,
+    created: BTreeSet<Row>,
+}
 
 impl MarkedRows {
     /// Every applied entry changes the meta row, which has its position and time.
     pub(crate) fn of_applied_entry() -> Self {
-        let mut rows = Self::default();
-        rows.0.insert(Row::Meta(()));
-        rows
+        Self { rows: BTreeSet::from([Row::Meta(())]), created: BTreeSet::new() }
+    }
+
+    /// Whether the row is known not to have existed before the entry.
+    pub(crate) fn is_created(&self, row: &Row) -> bool {
+        self.created.contains(row)
     }
 }
 
@@ -37,12 +43,12 @@ impl Deref for MarkedRows {
     type Target = BTreeSet<Row>;
 
     fn deref(&self) -> &Self::Target {
-        &self.0
+        &self.rows
     }
 }
 
 fn mark<T: NamedTable>(entry: &mut Entry, key: T::Key) {
-    entry.dirty.0.insert(T::row(key));
+    entry.dirty.rows.insert(T::row(key));
 }
 
 /// Marks a row that is put together from other fields, one of which is about to change.
@@ -81,8 +87,13 @@ impl<T: NamedTable, S: ValueSlot<T::Value>> Rows<T, S> {
         key: T::Key,
         value: T::Value,
     ) -> Option<T::Value> {
-        mark::<T>(entry, key.clone());
-        self.0.insert(key, value)
+        let row = T::row(key.clone());
+        let old = self.0.insert(key, value);
+        if old.is_none() && !entry.dirty.rows.contains(&row) {
+            entry.dirty.created.insert(row.clone());
+        }
+        entry.dirty.rows.insert(row);
+        old
     }
 
     pub(crate) fn put_row(&mut self, entry: &mut Entry, key: T::Key, value: T::Value) {

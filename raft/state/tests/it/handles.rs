@@ -49,7 +49,7 @@ fn the_oldest_handle_is_evicted_first_even_after_a_restart() {
     }
     let is_known = |state: &State, number| state.tasks.owns_handle(&GRANT, &handle(number));
     assert!(is_known(&world.state, 0));
-    world.state = State::load(world.rows.clone().into_iter()).unwrap();
+    world.restart();
     assert_eq!(world.one(put(GRANT, most, 2)), done(true));
     let known = [0, 1, 2, most + 1].map(|number| is_known(&world.state, number));
     assert_eq!(known, [false, false, true, true]);

@@ -107,6 +107,8 @@ mod tools;
 #[cfg(test)]
 mod two_person;
 #[cfg(test)]
+mod unwritten_rows;
+#[cfg(test)]
 mod upgrade;
 #[cfg(test)]
 mod user_ids;

@@ -2,7 +2,6 @@
 
 use serde_json::json;
 
-use tollbook_state::State;
 use tollbook_state::command::{
     CLIENT_VIEWS, CallContext, Command, Handle, IntentField, OAuthCommand, OutcomeField, Status,
 };
@@ -69,7 +68,7 @@ pub(crate) fn rows() -> impl Iterator<Item = (&'static str, (Vec<u8>, Vec<u8>))>
 fn the_first_report_of_a_tasks_end_is_its_calls_outcome_even_after_a_restart() {
     let mut world = with_task();
     let first = world.of_kind("intent").pop().unwrap()["call"].clone();
-    world.state = State::load(world.rows.clone().into_iter()).unwrap();
+    world.restart();
     world.run(vec![about_task(2), reports(2, Status::ToolError)]);
     world.run(vec![about_task(3), reports(3, Status::Ok)]);
 

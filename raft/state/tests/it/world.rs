@@ -34,6 +34,8 @@ pub(crate) struct World {
     /// It is in no row, so each reloaded state gets it again.
     lowered_limit: Option<SystemLimit>,
     /// The rows that a store would hold.
+    pub(crate) store: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The same, together with the rows that are not written yet.
     pub(crate) rows: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) frames: Vec<Frame>,
     /// The leader's clock.
@@ -46,6 +48,15 @@ pub(crate) struct World {
     pub(crate) term: u64,
 }
 
+fn write_to(store: &mut BTreeMap<Vec<u8>, Vec<u8>>, effects: &Effects) {
+    for (key, value) in &effects.writes {
+        match value {
+            Some(value) => store.insert(key.clone(), value.clone()),
+            None => store.remove(key),
+        };
+    }
+}
+
 impl World {
     /// Before the first entry.
     pub(crate) fn empty() -> Self {
@@ -53,6 +64,7 @@ impl World {
             state: State::new(),
             twin: State::new(),
             lowered_limit: None,
+            store: BTreeMap::new(),
             rows: BTreeMap::new(),
             frames: Vec::new(),
             clock: START,
@@ -191,7 +203,7 @@ impl World {
         let effects = self.state.apply(meta, payload.clone());
         assert_eq!(self.twin.apply(meta, payload), effects);
         assert!(effects.t > before, "the log's time moves on");
-        self.store(&effects);
+        self.write_rows(&effects);
         let mut next = self.state.head().map_or(0, tollbook_audit::Head::size);
         for frame in effects.frames.iter().rev() {
             next -= u64::from(frame.count);
@@ -201,12 +213,13 @@ impl World {
         effects
     }
 
-    fn store(&mut self, effects: &Effects) {
-        for (key, value) in &effects.writes {
-            match value {
-                Some(value) => self.rows.insert(key.clone(), value.clone()),
-                None => self.rows.remove(key),
-            };
+    fn write_rows(&mut self, effects: &Effects) {
+        write_to(&mut self.store, effects);
+        self.rows.clone_from(&self.store);
+        if effects.writes.is_empty() {
+            self.check_unwritten_rows();
+            self.rows.retain(|key, _| key[0] == DISK_ROWS);
+            self.rows.extend(self.state.stored());
         }
         let mut loaded =
             State::load(self.rows.clone().into_iter()).expect("what was written loads");
@@ -220,6 +233,23 @@ impl World {
         let mut rows = self.rows.clone();
         rows.retain(|key, _| key[0] != DISK_ROWS);
         assert_eq!(stored, rows);
+    }
+
+    /// Checks that the next entry could bring the store up to date.
+    fn check_unwritten_rows(&self) {
+        let mut state = self.state.clone();
+        let mut store = self.store.clone();
+        let meta =
+            EntryMeta { term: self.term, log_index: self.log_index, node: self.node, stamp: None };
+        write_to(&mut store, &state.apply(meta, Payload::Blank));
+        store.retain(|key, _| key[0] != DISK_ROWS);
+        assert_eq!(store, state.stored().collect());
+    }
+
+    /// Has all rows written, and goes on with the state that they load as.
+    pub(crate) fn restart(&mut self) {
+        self.entry(None, Payload::Blank);
+        self.state = State::load(self.store.clone().into_iter()).expect("what was written loads");
     }
 
     /// Gives the grant a day key for each of the first `count` days since the Unix epoch.

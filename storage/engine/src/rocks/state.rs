@@ -14,7 +14,6 @@ use crate::blocking::DiskMutex;
 use crate::engine::{Applied, StateView, StateWriter, StoredRow};
 use crate::error::EngineError;
 
-use super::pending::PendingRows;
 use super::{MARK, ROW, Rocks, STATE, io_error, mark_value, options, read_mark, row_key, store};
 
 /// The staged state's file. An unfinished one has a number after this name. `RocksDB` takes neither
@@ -180,7 +179,6 @@ impl Rocks {
             .map_err(|source| store("replace the state", source))?;
         // A crash before the ingestion leaves the old state and the old Raft log.
         gateway.applied = Some(staged.index);
-        gateway.pending = PendingRows::default();
         drop(gateway);
         remove_if_present(&self.staged_file())
     }
