@@ -4,6 +4,7 @@ import json
 import math
 import os
 import signal
+import socket
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -58,6 +59,8 @@ def closed_loop(machine: Machine, gateway: Gateway, workload: Workload, seconds:
             lines += [f"{name}: {value}" for name, value in headers.items()]
             requests.append(folder / f"request-{number}")
             requests[-1].write_bytes("\r\n".join([*lines, "", body]).encode())
+        for _ in range(workload.idle_connections):
+            stack.enter_context(socket.create_connection(("127.0.0.1", endpoint.port)))
         connect = CONNECT_WITH_TLS_SECONDS if workload.tls else CONNECT_SECONDS
         ramp = RAMP_SECONDS + connect * workload.connections
         start = time.monotonic() + ramp

@@ -56,6 +56,8 @@ class Workload:
     title: str
     load: Literal["closed", "fixed", "half", "sessions", "none"] = "closed"
     connections: int = 64
+    # These are opened first and send nothing, as on a node with many users.
+    idle_connections: int = 0
     # Calls a second, unless the loop is closed.
     rate: int = 0
     call_bytes: int = CALL_BYTES
@@ -91,6 +93,12 @@ SATURATING = ("c16", "c64")
 RECOMMENDED = Workload("", events=True, recommended=True, tool=READING_TOOL, figures=("cpu_us", "rate"))
 WORKLOADS = {
     "recommended": replace(RECOMMENDED, title="recommended set-up, result of 1 KB", result_bytes=1 << 10),
+    "recommended-c8": replace(
+        RECOMMENDED, title="recommended set-up, 8 connections", result_bytes=1 << 10, connections=8
+    ),
+    "recommended-crowd": replace(
+        RECOMMENDED, title="recommended set-up, beside 300 idle connections", result_bytes=1 << 10, idle_connections=300
+    ),
     "recommended-8k": replace(RECOMMENDED, title="recommended set-up, result of 8 KB", result_bytes=8 << 10),
     "recommended-32k": replace(RECOMMENDED, title="recommended set-up, result of 32 KB", result_bytes=32 << 10),
     "recommended-write": replace(
