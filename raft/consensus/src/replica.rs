@@ -122,7 +122,7 @@ impl Replica {
         self.changes.subscribe(is_wanted)
     }
 
-    /// Subscribes to the later changes of [`Topic::Locks`]. It is cheap enough for every call.
+    /// Subscribes to the later changes of [`Topic::Locks`].
     #[must_use]
     pub fn lock_changes(&self) -> watch::Receiver<()> {
         self.changes.locks()

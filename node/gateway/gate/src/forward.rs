@@ -157,12 +157,7 @@ pub(crate) async fn forward(
     };
     count_outcome(gateway, grant, &outcome, answer, after_us);
     let reply = classified.reply.map(|reply| typed(answer, reply));
-    Forwarded {
-        outcome,
-        reply,
-        is_servers: classified.is_servers,
-        debt: exchange.follows.map(|follows| follows.debt),
-    }
+    Forwarded { outcome, reply, is_servers: classified.is_servers, debt: exchange.follows }
 }
 
 /// Relays a stream's events. A client that does not accept events gets only the final response, as
@@ -174,7 +169,7 @@ async fn follow(
     answer: &mut ResponseSender,
 ) -> (Ending, usize) {
     if exchange.forms() != AcceptedFormats::Json {
-        answer.begin_with_chunk(head.reply);
+        answer.hold_head(head.reply, exchange.gateway.clock.moment());
     }
     // Boxed, because the future is large and most responses are not streams.
     Box::pin(stream::follow(exchange, body, answer)).await

@@ -219,6 +219,8 @@ impl Gateway {
         } = parts;
         let approvals = Approvals::new(replica.clone(), sealer, &sessions.key);
         let deadlines = SharedDeadlines::new(deadlines);
+        // No tracker has this task, because locks must stop calls while the node drains too.
+        call_threads.spawn(Arc::clone(&sessions.in_flight).report_locks(replica.lock_changes()));
 
         Self {
             policies: Policies::new(
@@ -286,6 +288,7 @@ impl Gateway {
         if drained.await.is_err() {
             tracing::warn!("calls were still in flight; their outcome is recorded as unknown");
             self.health.cut.cancel();
+            self.sessions.in_flight.cut();
             // Each call records its outcome by then, or is closed by the node's stop record.
             drop(tokio::time::timeout(CUT_WITHIN, places.acquire_many(all)).await);
         }

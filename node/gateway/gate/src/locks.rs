@@ -2,7 +2,6 @@
 //! stdio processes. The state machine decides on new calls.
 
 use smol_str::SmolStr;
-use tokio::sync::watch;
 
 use tollbook_raft::Replica;
 use tollbook_state::command::{GrantId, ServerId};
@@ -57,28 +56,5 @@ impl Grant {
     pub(crate) fn is_locked(&self, replica: &Replica, tool: Option<&str>) -> bool {
         // The gateway's own requests borrow the ID of a grant for its OAuth token.
         is_locked(replica, self.server, (!self.is_own()).then_some(&self.id), tool)
-    }
-}
-
-/// Notices the locks that are placed after it was created. Any lock wakes it, so it is only for
-/// calls in flight.
-#[derive(Debug)]
-pub(crate) struct LockWatch(watch::Receiver<()>);
-
-impl LockWatch {
-    /// Create the watch before checking [`Grant::is_locked`], so that no lock falls in between.
-    pub(crate) fn new(replica: &Replica) -> Self {
-        Self(replica.lock_changes())
-    }
-
-    /// Returns once a new lock stops the grant's requests, or its calls of `tool`.
-    pub(crate) async fn locked(&self, replica: &Replica, grant: &Grant, tool: Option<&str>) {
-        let mut changes = self.0.clone();
-        while changes.changed().await.is_ok() {
-            if grant.is_locked(replica, tool) {
-                return;
-            }
-        }
-        std::future::pending::<()>().await;
     }
 }

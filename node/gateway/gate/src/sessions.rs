@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod eras;
 pub mod handshakes;
 pub(crate) mod hello;
+pub(crate) mod in_flight;
 pub(crate) mod list_store;
 pub(crate) mod merged;
 pub(crate) mod pending;
@@ -17,14 +18,13 @@ pub(crate) mod waiting;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use tokio_util::sync::CancellationToken;
-
 use tollbook_state::command::{GrantId, Micros};
 
 use crate::sessions::callers::Callers;
 use crate::sessions::catalog::Catalog;
 use crate::sessions::eras::ServerEras;
 use crate::sessions::handshakes::Handshakes;
+use crate::sessions::in_flight::InFlightCalls;
 use crate::sessions::merged::{MergedSessions, SESSIONS_MAX};
 use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests, RequestKey};
 use crate::sessions::prepared_lists::PreparedLists;
@@ -54,8 +54,7 @@ pub struct Sessions {
     pub(crate) key: SessionKey,
     /// Server requests that clients may respond to.
     pub(crate) asked: RecentRequests<()>,
-    /// The cancellation tokens of calls that their clients may cancel.
-    pub(crate) cancellation: RecentRequests<CancellationToken>,
+    pub(crate) in_flight: Arc<InFlightCalls>,
     /// Calls whose response a server may still deliver on another stream.
     pub(crate) owed: Owed,
     /// Calls that are held until they are approved.
@@ -81,8 +80,7 @@ impl Sessions {
             node,
             key,
             asked: RecentRequests::up_to(PENDING_REQUESTS_MAX),
-            // Its entries end with their calls, so `limits.calls` bounds it.
-            cancellation: RecentRequests::up_to(usize::MAX),
+            in_flight: Arc::default(),
             owed: Owed::default(),
             waiting: WaitingCalls::new(),
             held: RecentRequests::up_to(HELD_SESSIONS_MAX),

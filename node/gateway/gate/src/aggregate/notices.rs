@@ -54,6 +54,6 @@ fn has_call(client: &AggregateClient, server: &Arc<ServerSession>, message: &Mes
     let session = server.opened.get().and_then(|opened| opened.session.as_ref());
     session.zip(message.cancelled()).is_some_and(|(session, id)| {
         let key = RequestKey::new(server.part.grant.id, session, id.meaning());
-        client.gateway.sessions.cancellation.find(&key).is_some()
+        client.gateway.sessions.in_flight.cancellable(&key).is_some()
     })
 }

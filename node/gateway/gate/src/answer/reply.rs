@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep};
 
 use tollbook_base::clock::Moment;
-use tollbook_base::timeout::timeout;
 use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::sse::{escape_extra_line_breaks, frame};
 use tollbook_state::command::CallId;
@@ -85,6 +84,8 @@ impl Reply {
 #[derive(Debug)]
 pub(crate) struct ResponseSender {
     state: AnswerState,
+    /// The head of a stream that may still end with its first event, and when to send it anyway.
+    held_head: Option<(Reply, Moment)>,
     /// The upstream request, for the call's trace.
     pub(crate) upstream: Option<TracedUpstream>,
     /// The ID and start of a held call's second attempt, for its trace.
@@ -127,8 +128,6 @@ struct ReplyStart {
     /// The chunks that follow, if the response is a stream.
     chunks: Option<mpsc::Receiver<Bytes>>,
     pause: Option<Duration>,
-    /// Whether the head waits for the first chunk.
-    awaits_chunk: bool,
 }
 
 impl ResponseSender {
@@ -138,6 +137,7 @@ impl ResponseSender {
         (
             Self {
                 state: AnswerState::Awaited(Mutex::new(head)),
+                held_head: None,
                 upstream: None,
                 attempt: None,
                 is_relayed: false,
@@ -153,15 +153,6 @@ impl ResponseSender {
     /// Begins a streamed response with the status and headers of `reply`. `finish` then ignores the
     /// status and headers that it gets, and sends only the body, as the end of the stream.
     pub(crate) fn begin(&mut self, reply: Reply) {
-        self.start_stream(reply, false);
-    }
-
-    /// Like `begin`, but if a chunk follows soon, the client gets both together.
-    pub(crate) fn begin_with_chunk(&mut self, reply: Reply) {
-        self.start_stream(reply, true);
-    }
-
-    fn start_stream(&mut self, reply: Reply, awaits_chunk: bool) {
         if self.begun() {
             return;
         }
@@ -170,13 +161,32 @@ impl ResponseSender {
         if let AnswerState::Awaited(head) = before {
             // An error only means that the client is gone, which does not stop the call.
             let chunks = Some(chunks);
-            drop(head.into_inner().send(ReplyStart { reply, chunks, pause: None, awaits_chunk }));
+            drop(head.into_inner().send(ReplyStart { reply, chunks, pause: None }));
         }
     }
 
-    /// Whether a streamed response has begun.
+    /// Like `begin`, but sends nothing before [`Self::send_held_head`]. If `finish` comes first,
+    /// the client gets the whole stream as one body.
+    pub(crate) fn hold_head(&mut self, reply: Reply, now: Moment) {
+        if !self.begun() {
+            self.held_head = Some((reply, now.after(HEAD_WAIT)));
+        }
+    }
+
+    /// When to send the held head, even if no event has come.
+    pub(crate) fn held_head_due(&self) -> Option<Moment> {
+        self.held_head.as_ref().map(|(_, due)| *due)
+    }
+
+    pub(crate) fn send_held_head(&mut self) {
+        if let Some((head, _)) = self.held_head.take() {
+            self.begin(head);
+        }
+    }
+
+    /// Whether the response is a stream, so that its status and headers can no longer change.
     pub(crate) fn begun(&self) -> bool {
-        matches!(self.state, AnswerState::Begun(_))
+        self.held_head.is_some() || matches!(self.state, AnswerState::Begun(_))
     }
 
     /// Prepares `reply` to end this response: wraps its body in an event if a stream has begun.
@@ -229,8 +239,10 @@ impl ResponseSender {
         }
         match self.state {
             AnswerState::Awaited(head) => {
-                let start =
-                    ReplyStart { reply, chunks: None, pause: self.pause, awaits_chunk: false };
+                if let Some((held, _)) = self.held_head {
+                    reply = held.body(reply.body);
+                }
+                let start = ReplyStart { reply, chunks: None, pause: self.pause };
                 drop(head.into_inner().send(start));
             }
             AnswerState::Begun(_) if reply.body.is_empty() => {}
@@ -242,16 +254,9 @@ impl ResponseSender {
 impl Pending {
     /// Waits for the response headers. `None` if the call panicked before it responded.
     pub(crate) async fn response(self) -> Option<Response<AnswerBody>> {
-        let ReplyStart { mut reply, mut chunks, pause, awaits_chunk } = self.0.await.ok()?;
+        let ReplyStart { reply, chunks, pause } = self.0.await.ok()?;
         if let Some(pause) = pause {
             Box::pin(sleep(pause)).await;
-        }
-        if let Some(stream) = chunks.as_mut()
-            && awaits_chunk
-            && let Ok(first) = Box::pin(timeout(HEAD_WAIT, stream.recv())).await
-        {
-            reply.body = first.unwrap_or_default();
-            chunks.take_if(|stream| stream.is_closed() && stream.is_empty());
         }
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let mut response = Response::new(AnswerBody {
@@ -384,6 +389,8 @@ impl Body for AnswerBody {
 mod tests {
     use http_body_util::BodyExt as _;
 
+    use tollbook_base::clock::Clock;
+
     use super::*;
 
     async fn streamed(kind: &'static str) -> (ResponseSender, AnswerBody) {
@@ -425,19 +432,22 @@ mod tests {
         assert!(silent.is_err());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_stream_that_ends_soon_is_one_body_and_a_silent_one_still_gets_its_head() {
+    #[tokio::test]
+    async fn a_stream_whose_head_is_still_held_at_its_end_is_one_body() {
         let (mut answer, pending) = ResponseSender::pair();
-        answer.begin_with_chunk(Reply::empty(StatusCode::OK));
-        answer.finish(Reply::empty(StatusCode::OK).body("data: 1\n\n")).await;
-        let body = pending.response().await.expect("it has begun").into_body();
-        assert_eq!(body.size_hint().exact(), Some(9));
+        answer.hold_head(Reply::empty(StatusCode::OK), Clock::default().moment());
+        answer.finish(Reply::empty(StatusCode::BAD_GATEWAY).body("data: 1\n\n")).await;
+        let response = pending.response().await.expect("it has ended");
+        assert_eq!(response.status(), StatusCode::OK);
+        assert_eq!(response.body().size_hint().exact(), Some(9));
+    }
 
+    #[tokio::test]
+    async fn chunks_follow_a_held_head_once_it_is_sent() {
         let (mut answer, pending) = ResponseSender::pair();
-        let began = Instant::now();
-        answer.begin_with_chunk(Reply::empty(StatusCode::OK));
+        answer.hold_head(Reply::empty(StatusCode::OK), Clock::default().moment());
+        answer.send_held_head();
         let mut body = pending.response().await.expect("it has begun").into_body();
-        assert_eq!(began.elapsed(), HEAD_WAIT);
         assert!(answer.chunk("data: 1\n\n".into()).await);
         assert_eq!(next(&mut body).await, "data: 1\n\n");
     }

@@ -15,8 +15,6 @@ use http::header::{ACCEPT, CONTENT_TYPE, LOCATION, USER_AGENT};
 use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
-use tokio_util::sync::CancellationToken;
-
 pub(super) use self::decode::negotiated;
 use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
@@ -33,7 +31,7 @@ use tollbook_upstream::{NotSent, Outgoing, ReplyBody, ResponseReadError, with_ca
 
 use self::decode::{encoding, without_mark};
 use self::sent::SentParts;
-use super::classify::{ClassifiedResponse, describe_invalid};
+use super::classify::{ClassifiedResponse, classify_ending, describe_invalid};
 use super::send::{route, server_name};
 use super::stream::Ending;
 use crate::answer::position::Position;
@@ -47,11 +45,11 @@ use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
-use crate::locks::LockWatch;
 use crate::outage_check::{note_unauthorized, note_unsent};
 use crate::pinned_content::PinnedContent;
+use crate::sessions::in_flight::{InFlightEntry, StopReason};
 use crate::sessions::pending::RequestKey;
-use crate::sessions::resumable::ResumableReader;
+use crate::sessions::resumable::ResumableCall;
 use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
 
 /// How long to wait for the response to a request that its client has cancelled.
@@ -68,9 +66,7 @@ pub(super) struct Exchange<'a> {
     pub(super) is_of_call: bool,
     /// Inspects that call's messages.
     pub(super) inspector: Option<Arc<Inspector>>,
-
-    /// Lets the client cancel the request with a notification, in the legacy era.
-    open: Option<Cancellable<'a>>,
+    pub(super) in_flight: InFlightEntry<'a>,
     /// Decides which requests of the server reach the client. None: none do.
     policy: Option<PolicyStack>,
     /// The deadline for the response if no progress is reported before it.
@@ -82,12 +78,10 @@ pub(super) struct Exchange<'a> {
     /// The audit log position to add to the response.
     pub(super) position: Option<Box<Position>>,
     /// Set if the client may resume the stream to get the response.
-    pub(super) follows: Option<ResumableReader>,
+    pub(super) follows: Option<Arc<ResumableCall>>,
     /// The client's self-reported name and source address, for records written during the exchange.
     pub(super) caller: (Option<HeaderValue>, Option<IpAddr>),
     pub(super) sent: SentParts,
-
-    locks: LockWatch,
 }
 
 /// The status and headers of an upstream response.
@@ -108,13 +102,6 @@ pub(super) enum ReceivedResponse {
     Stream { head: ReplyHead, body: ReplyBody },
 }
 
-/// A request that its client may still cancel with a notification.
-struct Cancellable<'a> {
-    gateway: &'a Gateway,
-    key: RequestKey,
-    cancellation: CancellationToken,
-}
-
 impl<'a> Exchange<'a> {
     pub(super) async fn new(gateway: &'a Arc<Gateway>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
@@ -127,19 +114,16 @@ impl<'a> Exchange<'a> {
         let now = gateway.clock.moment();
         let deadlines = gateway.deadlines();
         let asker = RequesterInfo { era: call.wire().era, ..call.asker() };
-        let open = call.session().zip(asker.id.as_ref());
-        let open = open.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
-        let open = open.map(|key| Cancellable::new(gateway, key));
+        let named = call.session().zip(asker.id.as_ref());
+        let key = named.map(|(session, id)| RequestKey::new(grant.id, session, id.meaning()));
         let pinned = PinnedContent::of(&gateway.replica, grant.server, policy.as_ref(), call);
         Self {
             gateway,
             grant,
             asker,
-            open,
-
+            in_flight: gateway.sessions.in_flight.register(grant.id, key),
             session: call.session().map(|it| (it.clone(), call.takes_requests)),
             is_of_call: false,
-
             inspector: None,
             policy,
             deadline: now.after(call_timeout(gateway, grant)),
@@ -149,8 +133,6 @@ impl<'a> Exchange<'a> {
             follows: None,
             caller: (client, call.from()),
             sent: SentParts::of(call, grant.locked_tool(&gateway.replica, call), pinned),
-
-            locks: LockWatch::new(&gateway.replica),
         }
     }
 
@@ -253,11 +235,21 @@ impl<'a> Exchange<'a> {
         self.sent.forms
     }
 
-    /// Returns some seconds after the client has cancelled its request.
-    pub(super) async fn cancelled_by_client(&self) {
-        match &self.open {
-            Some(open) => open.cancellation.cancelled().await,
-            None => std::future::pending().await,
+    /// Returns once the request must stop for one of these reasons. A lock counts only if it
+    /// matches the request, and the server is then asked to cancel it. The caller must drop the
+    /// connection, which is how the modern era cancels.
+    pub(super) async fn stopped(&self, wanted: &[StopReason]) -> Ending {
+        loop {
+            match self.in_flight.signal.wait(wanted).await {
+                StopReason::Cancelled => return Ending::Cancelled,
+                StopReason::Cut => return Ending::Cut,
+                StopReason::Lock if self.is_locked() => {
+                    self.cancel_at_server();
+                    return Ending::Locked;
+                }
+                StopReason::Lock => {}
+                StopReason::Moved => return Ending::Resumable,
+            }
         }
     }
 
@@ -296,14 +288,12 @@ impl<'a> Exchange<'a> {
         let outgoing = Outgoing { method, headers, body };
         // Pinned here, because `select!` would move it.
         let exchange = pin!(self.round_trip(outgoing, send_by));
+        let reasons = &[StopReason::Cancelled, StopReason::Lock, StopReason::Cut];
         tokio::select! {
             biased;
             came = exchange => came,
             () = answer.gone(), if hangs_up => Err(ClassifiedResponse::cancelled()),
-            () = self.cancelled_by_client() => Err(ClassifiedResponse::cancelled()),
-            () = self.locked() => Err(ClassifiedResponse::locked()),
-            // The drain period has ended, so the outcome is unknown.
-            () = self.gateway.health.cut.cancelled() => Err(ClassifiedResponse::cut()),
+            ending = self.stopped(reasons) => Err(classify_ending(ending)),
         }
     }
 
@@ -544,32 +534,18 @@ fn call_timeout(gateway: &Gateway, grant: &Grant) -> Duration {
     grant.upstream.call_timeout().unwrap_or(deadlines.call).min(deadlines.longest_call())
 }
 
-impl<'a> Cancellable<'a> {
-    fn new(gateway: &'a Gateway, key: RequestKey) -> Self {
-        let cancellation = CancellationToken::new();
-        gateway.sessions.cancellation.put(key.clone(), cancellation.clone());
-        Self { gateway, key, cancellation }
-    }
-}
-
-impl Drop for Cancellable<'_> {
-    fn drop(&mut self) {
-        drop(self.gateway.sessions.cancellation.take(&self.key));
-    }
-}
-
 /// Handles a legacy-era cancellation of a request in the same session. The server should no longer
 /// respond, but gets a short grace period in case it already has.
 pub(super) fn call_off(gateway: &Arc<Gateway>, grant: &Grant, session: Option<&Session>, id: &Id) {
     // Without a session, neither the gateway nor the server can tell whose request this ID means.
     let key = session.map(|session| RequestKey::new(grant.id, session, id.meaning()));
-    let Some(cancellation) = key.and_then(|key| gateway.sessions.cancellation.take(&key)) else {
+    let Some(signal) = key.and_then(|key| gateway.sessions.in_flight.take_cancellable(&key)) else {
         return;
     };
     let cut = gateway.health.cut.clone();
     gateway.tasks.spawn(async move {
         let moment = tokio::time::sleep(CANCEL_WAIT);
         cut.run_until_cancelled(moment).await.unwrap_or_default();
-        cancellation.cancel();
+        signal.raise(StopReason::Cancelled);
     });
 }

@@ -26,6 +26,7 @@ use crate::commitments::ReplyEvidence;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::record::ledger::{CallOutcome, IssuedHandles};
+use crate::sessions::in_flight::StopReason;
 use crate::sessions::resumable::{LateAnswerUse, ResumableCall};
 use crate::stream_access::{self, AccountWatch};
 use crate::wakeups::{Sleeper, Trigger};
@@ -121,7 +122,7 @@ async fn follow(
             next = body.frame() => next,
             () = answer.gone() => return,
             () = gateway.health.stopping.cancelled() => return,
-            () = exchange.moved() => return,
+            _ = exchange.stopped(&[StopReason::Moved]) => return,
             () = sleeper.sleep() => {
                 let mut triggers = stream_access::triggers(gateway, exchange.grant);
                 if exchange.is_locked() {
@@ -176,7 +177,7 @@ async fn follow(
                         continue;
                     };
                     let follows = exchange.follows.as_ref();
-                    (raw, follows.is_some_and(|f| f.debt.call == debt.call))
+                    (raw, follows.is_some_and(|followed| followed.call == debt.call))
                 }
             };
             if let Some(id) = id

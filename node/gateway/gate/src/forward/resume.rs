@@ -14,10 +14,12 @@ impl Exchange<'_> {
         if self.session().is_some() {
             let key = admitted.committer();
             let position = admitted.position();
+            let inspector = self.inspector.clone();
+            let signal = Arc::clone(&self.in_flight.signal);
             let mut debt =
-                ResumableCall::new(admitted.call(), began, key, position, self.inspector.clone());
+                ResumableCall::new(admitted.call(), began, key, position, inspector, signal);
             debt.tool.clone_from(&self.sent.tool);
-            self.follows = Some(Arc::new(debt).follow());
+            self.follows = Some(Arc::new(debt));
         }
     }
 
@@ -25,7 +27,8 @@ impl Exchange<'_> {
     pub(super) async fn go_on(&mut self, debt: Arc<ResumableCall>) {
         (self.is_of_call, self.inspector) = (true, debt.inspector.clone());
         self.sent.tool.clone_from(&debt.tool);
-        self.follows = Some(debt.take_over(self.gateway.deadlines().admit).await);
+        debt.take_over(Arc::clone(&self.in_flight.signal), self.gateway.deadlines().admit).await;
+        self.follows = Some(debt);
     }
 
     /// Remembers the ID of a delivered event, from which the client may resume.
@@ -34,7 +37,7 @@ impl Exchange<'_> {
             return;
         };
         let owed = &self.gateway.sessions.owed;
-        owed.note(self.grant.id, session, self.id(), event, &follows.debt);
+        owed.note(self.grant.id, session, self.id(), event, follows);
     }
 
     /// Whether the client reconnects by itself when its stream ends without the response. The
@@ -47,15 +50,7 @@ impl Exchange<'_> {
     /// Remembers the response of the resumable call.
     pub(super) fn answered(&self, message: &[u8]) {
         if let Some(follows) = &self.follows {
-            follows.debt.answered(message);
-        }
-    }
-
-    /// Returns once the client has resumed the call on another stream.
-    pub(super) async fn moved(&self) {
-        match &self.follows {
-            Some(follows) => follows.moved().await,
-            None => std::future::pending().await,
+            follows.answered(message);
         }
     }
 }

@@ -20,6 +20,7 @@ use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
 use crate::inspect::read_reply;
+use crate::sessions::in_flight::StopReason;
 
 /// The notification by which a server reports progress.
 const PROGRESS: &str = "notifications/progress";
@@ -69,7 +70,7 @@ pub(super) enum EventAction {
 pub(super) async fn follow(
     exchange: &Exchange<'_>,
     mut body: ReplyBody,
-    answer: &ResponseSender,
+    answer: &mut ResponseSender,
 ) -> (Ending, usize) {
     let mut bytes = 0;
     let followed = follow_to_end(exchange, &mut body, answer, &mut bytes).await;
@@ -89,7 +90,7 @@ pub(super) async fn follow(
 async fn follow_to_end(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
-    answer: &ResponseSender,
+    answer: &mut ResponseSender,
     bytes: &mut usize,
 ) -> Result<Ending, Ending> {
     let mut splitter = Splitter::new(exchange.gateway.limits.answer_event_bytes());
@@ -136,14 +137,20 @@ async fn follow_to_end(
                     if let Some(id) = id {
                         exchange.may_resume_after(id);
                     }
+                    answer.send_held_head();
                     // A client disconnect cancels nothing in the legacy era, and `next` handles it
                     // in the modern era. A stalled client can hold up its call only as long as the
                     // server could.
                     let passed = tokio::time::timeout(until.left(now), answer.chunk(raw.into()));
                     let passed = tokio::select! {
                         passed = passed => passed.is_ok(),
-                        () = exchange.moved() => true,
-                        () = exchange.locked() => return Err(Ending::Locked),
+                        ending = exchange.stopped(&[StopReason::Lock, StopReason::Moved]) => {
+                            // The response may be among the events that were already read.
+                            if !matches!(ending, Ending::Resumable) {
+                                return Err(ending);
+                            }
+                            true
+                        }
                     };
                     if !passed {
                         return Err(Ending::Untaken);
@@ -208,12 +215,12 @@ async fn gather_to_end(
     body: &mut ReplyBody,
 ) -> Result<BufferedStream, Ending> {
     let limits = &exchange.gateway.limits;
-    let (unknown, _pending) = ResponseSender::pair();
+    let (mut unknown, _pending) = ResponseSender::pair();
     let mut splitter = Splitter::new(limits.answer_event_bytes());
     let mut before = Vec::new();
     let mut bytes = 0_usize;
     let mut odd = None;
-    while let Some(data) = next(exchange, body, &unknown, exchange.deadline).await? {
+    while let Some(data) = next(exchange, body, &mut unknown, exchange.deadline).await? {
         bytes = bytes.saturating_add(data.len());
         let events = splitter.push(&data);
         let events = events.map_err(|error| unreadable(exchange, error, bytes))?;
@@ -255,20 +262,22 @@ fn without_answer(odd: Option<&'static str>) -> UpstreamFailure {
 async fn next(
     exchange: &Exchange<'_>,
     body: &mut ReplyBody,
-    answer: &ResponseSender,
+    answer: &mut ResponseSender,
     until: Moment,
 ) -> Result<Option<Bytes>, Ending> {
     let gateway = exchange.gateway;
+    let reasons = &[StopReason::Lock, StopReason::Cancelled, StopReason::Cut, StopReason::Moved];
     loop {
+        let head_due = answer.held_head_due().filter(|due| *due < until);
         let frame = tokio::select! {
-            frame = gateway.clock.within(until, body.frame()) => frame,
+            // In this order, a server that never pauses cannot keep its call from being stopped.
+            biased;
+            ending = exchange.stopped(reasons) => return Err(ending),
             () = answer.gone(), if exchange.era() == Era::Modern => return Err(Ending::Cancelled),
-            () = exchange.cancelled_by_client() => return Err(Ending::Cancelled),
-            () = gateway.health.cut.cancelled() => return Err(Ending::Cut),
-            () = exchange.moved() => return Err(Ending::Resumable),
-            () = exchange.locked() => return Err(Ending::Locked),
+            frame = gateway.clock.within(head_due.unwrap_or(until), body.frame()) => frame,
         };
         match frame {
+            Err(_late) if head_due.is_some() => answer.send_held_head(),
             Err(_late) => return Err(Ending::Trouble(late(exchange, until))),
             Ok(None) => return Ok(None),
             Ok(Some(Err(broken))) => return Err(Ending::Trouble(exchange.trouble_of(&broken))),

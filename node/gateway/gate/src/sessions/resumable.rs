@@ -3,14 +3,12 @@
 //! The client receives only the response to the admitted call, after the outcome is recorded, and
 //! may retry until it has received it.
 
-use std::mem;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::HeaderValue;
 use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::Notify;
 
 use tollbook_base::clock::Moment;
 use tollbook_mcp::Id;
@@ -19,6 +17,7 @@ use tollbook_state::command::{CallId, GrantId, Status};
 use crate::answer::position::Position;
 use crate::commitments::Committer;
 use crate::inspect::Inspector;
+use crate::sessions::in_flight::{StopReason, StopSignal};
 use crate::sessions::pending::{RecentRequests, RequestKey};
 use crate::sessions::session::Session;
 
@@ -45,10 +44,11 @@ pub(crate) struct ResumableCall {
     pub(crate) tool: Option<smol_str::SmolStr>,
     /// The hash of the response as the server wrote it.
     answer: OnceLock<blake3::Hash>,
-    standing: watch::Sender<RecordedEnd>,
-    /// Cancels the exchange that currently reads the call's stream. A client has one stream at a
+    standing: Mutex<RecordedEnd>,
+    settled: Notify,
+    /// Stops the exchange that currently reads the call's stream. A client has one stream at a
     /// time, and many servers reject a second one.
-    follower: Mutex<CancellationToken>,
+    follower: Mutex<Arc<StopSignal>>,
 }
 
 /// The state of a call's outcome in the audit log.
@@ -70,13 +70,6 @@ pub(crate) enum LateAnswerUse {
     Again,
     /// It is the first response, which must be recorded before it is forwarded.
     First,
-}
-
-/// A resumable call whose stream an exchange is reading.
-#[derive(Debug)]
-pub(crate) struct ResumableReader {
-    pub(crate) debt: Arc<ResumableCall>,
-    moved: CancellationToken,
 }
 
 impl Default for Owed {
@@ -119,13 +112,6 @@ impl Owed {
     }
 }
 
-impl ResumableReader {
-    /// Returns once the client has resumed the call on another stream.
-    pub(crate) async fn moved(&self) {
-        self.moved.cancelled().await;
-    }
-}
-
 impl ResumableCall {
     pub(crate) fn new(
         call: CallId,
@@ -133,6 +119,7 @@ impl ResumableCall {
         committer: Option<Committer>,
         position: Option<Position>,
         inspector: Option<Arc<Inspector>>,
+        follower: Arc<StopSignal>,
     ) -> Self {
         Self {
             call,
@@ -142,8 +129,9 @@ impl ResumableCall {
             inspector,
             tool: None,
             answer: OnceLock::new(),
-            standing: watch::Sender::new(RecordedEnd::Open),
-            follower: Mutex::default(),
+            standing: Mutex::new(RecordedEnd::Open),
+            settled: Notify::new(),
+            follower: Mutex::new(follower),
         }
     }
 
@@ -151,11 +139,12 @@ impl ResumableCall {
     /// no response to the call is forwarded on another stream.
     pub(crate) fn settle(&self, recorded: Option<Status>) {
         let is_awaited = matches!(recorded, Some(Status::Detached | Status::Unknown));
-        self.standing.send_replace(match self.answer.get() {
+        *self.standing.lock() = match self.answer.get() {
             Some(_) if recorded.is_some() => RecordedEnd::Answered,
             None if is_awaited => RecordedEnd::Detached,
             Some(_) | None => RecordedEnd::Lost,
-        });
+        };
+        self.settled.notify_waiters();
     }
 
     /// Remembers the response that arrived on the call's own stream. Until an event's ID is noted,
@@ -170,38 +159,25 @@ impl ResumableCall {
     /// [`ResumableCall::settle`].
     pub(crate) fn due(&self, answer: &[u8]) -> Option<LateAnswerUse> {
         let digest = blake3::hash(answer);
-        let mut is_first = false;
-        self.standing.send_if_modified(|standing| {
-            is_first = *standing == RecordedEnd::Detached;
-            if is_first {
-                *standing = RecordedEnd::Open;
-            }
-            is_first
-        });
-        if is_first {
+        let mut standing = self.standing.lock();
+        if *standing == RecordedEnd::Detached {
+            *standing = RecordedEnd::Open;
             self.answer.get_or_init(|| digest);
             return Some(LateAnswerUse::First);
         }
-        let is_recorded = *self.standing.borrow() == RecordedEnd::Answered;
+        let is_recorded = *standing == RecordedEnd::Answered;
         (is_recorded && self.answer.get() == Some(&digest)).then_some(LateAnswerUse::Again)
     }
 
     /// Takes over the call's stream, and waits until the previous reader's outcome is recorded.
-    pub(crate) async fn take_over(self: Arc<Self>, within: Duration) -> ResumableReader {
-        let follows = Arc::clone(&self).follow();
-        let mut standing = self.standing.subscribe();
-        let is_over = standing.wait_for(|standing| *standing != RecordedEnd::Open);
-        drop(tokio::time::timeout(within, is_over).await);
-        follows
-    }
-
-    /// Becomes the reader of the call's stream, and cancels the previous one.
-    pub(crate) fn follow(self: Arc<Self>) -> ResumableReader {
-        let moved = CancellationToken::new();
-        let mut follower = self.follower.lock();
-        mem::replace(&mut *follower, moved.clone()).cancel();
-        drop(follower);
-        ResumableReader { debt: self, moved }
+    pub(crate) async fn take_over(&self, follower: Arc<StopSignal>, within: Duration) {
+        let previous = std::mem::replace(&mut *self.follower.lock(), follower);
+        previous.raise(StopReason::Moved);
+        // This future notices `settle` from its creation on, so create it before the check.
+        let settled = self.settled.notified();
+        if *self.standing.lock() == RecordedEnd::Open {
+            drop(tokio::time::timeout(within, settled).await);
+        }
     }
 }
 

@@ -28,14 +28,6 @@ impl Exchange<'_> {
         }
     }
 
-    /// Returns once a new lock matches the request, and asks the server to cancel it. The caller
-    /// must then drop the connection, which is how the modern era cancels.
-    pub(in crate::forward) async fn locked(&self) {
-        let tool = self.sent.tool.as_deref();
-        self.locks.locked(&self.gateway.replica, self.grant, tool).await;
-        self.cancel_at_server();
-    }
-
     /// Whether a lock matches the request now.
     pub(in crate::forward) fn is_locked(&self) -> bool {
         self.grant.is_locked(&self.gateway.replica, self.sent.tool.as_deref())
