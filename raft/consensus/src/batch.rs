@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +22,7 @@ use tollbook_storage::Engine;
 use crate::error::CommitError;
 use crate::forward::LeaderRoute;
 use crate::limits::{
-    BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCH_DEDUP_WINDOW, BATCH_YIELDS,
+    BATCH_BYTES_LIMIT, BATCH_COMMANDS_LIMIT, BATCH_DEDUP_WINDOW, BATCH_WAIT_LIMIT, BATCH_YIELDS,
     BATCHES_IN_FLIGHT_LIMIT, COMMAND_BYTES_LIMIT, QUEUED_BYTES_LIMIT, QUEUED_COMMANDS_LIMIT,
     SMALL_COMMAND_BYTES,
 };
@@ -35,6 +36,8 @@ pub(crate) struct Queued {
     /// Its size in an entry.
     bytes: usize,
     answer: ResultSender,
+    /// Where its proposer runs, and with it others that may be about to add commands.
+    runtime: Option<Handle>,
     /// A large command's share of the queue's bytes, until it is proposed.
     _room: Option<OwnedSemaphorePermit>,
 }
@@ -114,7 +117,8 @@ impl CommandQueue {
         } else {
             None
         };
-        let queued = Queued { command, bytes, answer, _room: room };
+        let runtime = Handle::try_current().ok();
+        let queued = Queued { command, bytes, answer, runtime, _room: room };
         self.queue.try_send(queued).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => CommitError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => CommitError::Stopping,
@@ -158,6 +162,24 @@ impl BatchBuilder {
         self.next.is_some() || self.commands.len() >= BATCH_COMMANDS_LIMIT
     }
 
+    /// Lets the tasks that are ready add their commands, because fewer and larger entries are
+    /// cheaper. It queues up behind them, on their own threads. If one of those threads is idle,
+    /// this returns at once.
+    async fn wait_for_ready_tasks(&self) {
+        let Some(runtime) = self.commands.last().and_then(|newest| newest.runtime.as_ref()) else {
+            return;
+        };
+        let turns = async {
+            for _ in 0..BATCH_YIELDS {
+                tokio::task::yield_now().await;
+            }
+        };
+        if runtime.id() == Handle::current().id() {
+            return turns.await;
+        }
+        drop(tokio::time::timeout(BATCH_WAIT_LIMIT, runtime.spawn(turns)).await);
+    }
+
     fn take(&mut self) -> Vec<Queued> {
         let next = self.next.take();
         self.bytes = 0;
@@ -176,8 +198,7 @@ impl<E: Engine> Proposer<E> {
         let mut gathering = BatchBuilder::default();
         let mut sequence: u64 = 0;
         let mut open = true;
-        // Times to yield before the next entry.
-        let mut turns = 0;
+        let mut may_wait = false;
         let mut stopped = std::pin::pin!(self.stop.clone().cancelled_owned());
         while open || !in_flight.is_empty() || !gathering.commands.is_empty() {
             while !gathering.is_full()
@@ -189,15 +210,12 @@ impl<E: Engine> Proposer<E> {
             let oldest = unsettled.first().copied().unwrap_or(sequence);
             let told_apart = sequence.saturating_sub(oldest) + 1 < BATCH_DEDUP_WINDOW;
             if !gathering.commands.is_empty() && in_flight.len() < room && told_apart {
-                // Let ready tasks add their commands first: fewer, larger entries are cheaper.
-                if turns > 0 && !gathering.is_full() {
-                    turns -= 1;
-                    tokio::task::yield_now().await;
+                if std::mem::take(&mut may_wait) && !gathering.is_full() {
+                    gathering.wait_for_ready_tasks().await;
                     continue;
                 }
-                // Each yield costs a system call, which is wasted if commands arrive singly.
-                let is_busy = gathering.commands.len() > 1;
-                turns = if is_busy { BATCH_YIELDS } else { 0 };
+                // Commands that arrive singly are those of a lone call, which must never wait.
+                may_wait = gathering.commands.len() > 1;
                 sequence += 1;
                 unsettled.insert(sequence);
                 in_flight.push(self.propose(sequence, gathering.take()));
@@ -257,7 +275,13 @@ mod tests {
     use super::*;
 
     fn queued(bytes: usize) -> Queued {
-        Queued { command: Command::Seal, bytes, answer: oneshot::channel().0, _room: None }
+        Queued {
+            command: Command::Seal,
+            bytes,
+            answer: oneshot::channel().0,
+            runtime: None,
+            _room: None,
+        }
     }
 
     #[test]
@@ -271,6 +295,30 @@ mod tests {
         assert_eq!(push(SMALL_COMMAND_BYTES), Ok(()));
         drop(waiting.try_recv().unwrap());
         assert_eq!(push(COMMAND_BYTES_LIMIT), Ok(()));
+    }
+
+    fn batch_from(runtime: &Handle) -> BatchBuilder {
+        let mut gathering = BatchBuilder::default();
+        gathering.push(Queued { runtime: Some(runtime.clone()), ..queued(1) });
+        gathering
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_only_briefly_for_threads_that_do_not_get_to_it() {
+        // Nothing drives this runtime.
+        let stalled = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let began = tokio::time::Instant::now();
+        batch_from(stalled.handle()).wait_for_ready_tasks().await;
+        assert_eq!(began.elapsed(), BATCH_WAIT_LIMIT);
+        stalled.shutdown_background();
+    }
+
+    #[tokio::test]
+    async fn a_batch_waits_for_the_tasks_that_are_ready() {
+        let (queue, waiting) = CommandQueue::new(Arc::default());
+        Handle::current().spawn(async move { drop(queue.commit(Command::Seal)) });
+        batch_from(&Handle::current()).wait_for_ready_tasks().await;
+        assert_eq!(waiting.len(), 1);
     }
 
     proptest! {

@@ -117,6 +117,8 @@ pub mod limits {
     /// How many times a busy node yields to ready tasks before it proposes a batch. An entry costs
     /// more CPU time than a call. Three times as many yields gave no higher rate.
     pub const BATCH_YIELDS: u32 = 8;
+    /// How long a batch waits for the ready tasks of other threads, which may be busy for longer.
+    pub const BATCH_WAIT_LIMIT: Duration = Duration::from_millis(4);
     /// The state's deduplication window, which limits the span of in-flight sequence numbers.
     pub const BATCH_DEDUP_WINDOW: u64 = 64;
     /// How long a node tries to commit a batch before it gives up.

@@ -339,7 +339,8 @@ pub(super) fn take_calls(
 
     // With two cores, one thread of connections and the consensus thread already keep both busy.
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let staying = if cores > 2 { 16 } else { 256 };
+    // With more, that thread limits the node's rate, and only a lone client gains by being on it.
+    let staying = if cores > 2 { 1 } else { 256 };
     let first = if start.on_frames.is_none() { cluster.thread() } else { call_threads.handle() };
     for (listener, sso) in listeners {
         let listener = listener.into_std().map_err(failed)?;
