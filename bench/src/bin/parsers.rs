@@ -11,7 +11,7 @@ use simd_json::{Buffers, Tape, fill_tape};
 
 use tollbook_bench::measure::interleaved;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
-use tollbook_policy::ResultReader;
+use tollbook_policy::parse_result;
 
 fn rows(count: u32) -> Value {
     let row = |id: u32| json!({"id": id, "name": format!("user {id}"), "tags": ["a", "b"]});
@@ -38,7 +38,6 @@ fn main() {
     println!("{:20}{header}", "");
     for (shape, response) in responses() {
         let body = response.as_bytes();
-        let mut reader = ResultReader::default();
         let mut copy = Vec::new();
         let mut buffers = Buffers::default();
         let mut tape = Tape::null();
@@ -46,7 +45,7 @@ fn main() {
             &mut || {
                 assert!(matches!(inspect(black_box(body)), ServerMessage::Response(_)));
             },
-            &mut || assert!(reader.read(black_box(body)).is_some()),
+            &mut || assert!(parse_result(black_box(body)).is_some()),
             &mut || {
                 copy.clear();
                 copy.extend_from_slice(black_box(body));

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use tollbook_bench::measure::thread_ns;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{Pin, Policy, ResultReader, Schema, Verdict};
+use tollbook_policy::{Pin, Policy, Schema, Verdict, parse_result};
 
 const SMALL_BYTES: usize = 16_000;
 const LARGE_BYTES: usize = 4_000_000;
@@ -157,17 +157,16 @@ impl MeasuredRules {
         shapes: impl Iterator<Item = &'s InputShape>,
     ) -> u64 {
         let inspection = self.policy.inspection(Some(tool));
-        let mut reader = ResultReader::default();
         let mut longest = 0;
         for (shape, bytes) in shapes.flat_map(|shape| INLINE_SIZES.map(|bytes| (shape, bytes))) {
             for count in [1, shape.pieces] {
                 let result = result_of(tool, &shape.texts(bytes, count));
-                reader.read(result.as_bytes());
+                let parsed = parse_result(result.as_bytes());
                 let time = |_| {
                     let start = thread_ns();
                     black_box(inspection.examine_within(
                         result.as_bytes(),
-                        &mut reader,
+                        parsed.as_ref(),
                         INLINE_LIMIT,
                     ));
                     thread_ns() - start

@@ -386,7 +386,7 @@ impl Bridge {
             let Ok(data) = frame.into_data() else {
                 continue;
             };
-            let Ok(events) = splitter.push(&data) else {
+            let Ok(events) = splitter.push_shared(data) else {
                 break;
             };
             for event in events {
@@ -397,7 +397,6 @@ impl Bridge {
                 let Some(message) = event.data.filter(|data| !data.is_empty()) else {
                     continue;
                 };
-                let message = Bytes::from(message);
                 match (id, inspect(&message)) {
                     (Some(id), ServerMessage::Response(answer))
                         if answer.is_for(id) || answer.class == ResponseClass::RpcError =>
@@ -460,7 +459,7 @@ impl Bridge {
             let mut splitter = sse::Splitter::new(MESSAGE_BYTES_MAX);
             let events = splitter.push(&whole).unwrap_or_default();
             if let Some(data) = events.into_iter().rev().find_map(|event| event.data) {
-                self.note("initialize", &data.into());
+                self.note("initialize", &data);
             }
         } else {
             self.note("initialize", &whole);

@@ -29,7 +29,7 @@ pub(crate) use self::send::{credentials_for, get_credentials};
 use tollbook_base::clock::Moment;
 use tollbook_export::traces::TracedUpstream;
 use tollbook_mcp::methods::LISTEN;
-use tollbook_mcp::{Message, sse};
+use tollbook_mcp::{Message, ParsedMessage};
 use tollbook_state::command::Status;
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::headers::AcceptedFormats;
@@ -62,6 +62,8 @@ pub(crate) struct Forwarded {
     debt: Option<Arc<ResumableCall>>,
     /// True if the response came from the server, not from the gateway.
     is_servers: bool,
+    /// That response as it was parsed.
+    message: Option<Box<ParsedMessage>>,
 }
 
 impl Forwarded {
@@ -157,7 +159,13 @@ pub(crate) async fn forward(
     };
     count_outcome(gateway, grant, &outcome, answer, after_us);
     let reply = classified.reply.map(|reply| typed(answer, reply));
-    Forwarded { outcome, reply, is_servers: classified.is_servers, debt: exchange.follows }
+    Forwarded {
+        outcome,
+        reply,
+        is_servers: classified.is_servers,
+        message: classified.message,
+        debt: exchange.follows,
+    }
 }
 
 /// Relays a stream's events. A client that does not accept events gets only the final response, as
@@ -248,9 +256,11 @@ pub(crate) async fn pass(
                 let message = told.unwrap_or_else(|| data.to_vec());
                 return Ok(form(&exchange, reply, message.into()));
             }
-            let told = told.map(|told| sse::with_data(&last.raw, &told));
-            let told = told.map(sse::escape_extra_line_breaks);
-            Ok(reply.body([before, told.unwrap_or(last.raw)].concat()))
+            let last = match told {
+                Some(told) => last.with_data(told.into()),
+                None => last,
+            };
+            Ok(reply.body([&*before, &*last.raw].concat()))
         }
         Ok(ReceivedResponse::Stream { head, body }) => {
             let (mut ending, _bytes) = follow(&exchange, head, body, answer).await;

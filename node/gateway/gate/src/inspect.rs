@@ -1,19 +1,16 @@
 //! Applies response rules and data labels to the messages of one call, and accumulates the matches.
 
-use std::cell::RefCell;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
-use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
-use tollbook_mcp::{DataMarkers, reply, with_meta, with_notice};
+use tollbook_mcp::{DataMarkers, ParsedMessage, reply, with_meta, with_notice};
 use tollbook_policy::{
     Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, PolicyStack,
-    ResultReader, write_labels,
+    write_labels,
 };
 use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
@@ -31,19 +28,6 @@ const REDACTED_NOTICE: &str = "[RESULT REDACTED] The gateway removed text from t
     a value.";
 const NOT_EXACT: &str = "A rule would change this file, and a skill must match its manifest.";
 const NOT_WRAPPED: &str = "The response could not be marked as data.";
-
-thread_local! {
-    /// Used only for messages that are inspected inline, which bounds its size.
-    static READER: RefCell<ResultReader> = RefCell::default();
-}
-
-/// Classifies a server's message. The steps that follow without a pause do not parse it again.
-pub(crate) fn read_reply(body: &[u8]) -> ServerMessage {
-    let usual = (body.len() <= INLINE_BYTES_MAX).then(|| {
-        READER.with_borrow_mut(|reader| reader.read(body).and_then(classify_simple_response))
-    });
-    usual.flatten().map_or_else(|| inspect(body), ServerMessage::Response)
-}
 
 fn unless_blocked<'m>(came: &'m [u8], delivery: &'m Delivery) -> Option<&'m [u8]> {
     match delivery {
@@ -121,15 +105,15 @@ impl Inspector {
 
     /// Inspects a message that is not the call's response, and counts it for the outcome. Together,
     /// a call's events may have no more text than a `size` rule allows its response.
-    pub(crate) async fn examine(&self, message: Bytes) -> Delivery {
+    pub(crate) async fn examine(&self, message: &ParsedMessage) -> Delivery {
         let inspection = self.policy.inspection(self.tool.as_deref());
         let limit = if self.asker.id.is_some() { inspection.size_limit() } else { None };
-        self.evaluate(&message, limit).await.0
+        self.evaluate(message, limit).await.0
     }
 
     async fn evaluate(
         &self,
-        message: &Bytes,
+        message: &ParsedMessage,
         limit: Option<u64>,
     ) -> (Delivery, Option<LabelsInsertionPoint>) {
         let Some(mut examined) = self.filter(message, |all| Some(all)).await else {
@@ -165,14 +149,14 @@ impl Inspector {
     /// could not be applied.
     async fn filter(
         &self,
-        message: &Bytes,
+        message: &ParsedMessage,
         select: fn(Inspection<'_>) -> Option<Inspection<'_>>,
     ) -> Option<FilterOutcome> {
         let inspection = select(self.policy.inspection(self.tool.as_deref()))?;
+        let json = message.json();
+        let message = message.bytes();
         if message.len() <= INLINE_BYTES_MAX
-            && let Some(examined) = READER.with_borrow_mut(|reader| {
-                inspection.examine_within(message, reader, INLINE_COST_MAX)
-            })
+            && let Some(examined) = inspection.examine_within(message, json, INLINE_COST_MAX)
         {
             return Some(examined);
         }
@@ -192,10 +176,10 @@ impl Inspector {
     async fn ask_checks(
         &self,
         checker: &ResultChecker,
-        came: &Bytes,
+        came: &ParsedMessage,
         examined: &mut FilterOutcome,
     ) {
-        let Some(delivered) = unless_blocked(came, &examined.delivery) else { return };
+        let Some(delivered) = unless_blocked(came.bytes(), &examined.delivery) else { return };
         let tool = self.tool.as_deref();
         let inspection = self.policy.inspection(tool);
         let mut messages = CheckedMessages { delivered, before_team: Some(delivered) };
@@ -203,7 +187,7 @@ impl Inspector {
         if inspection.before_team().is_some() && examined.delivery != Delivery::Unchanged {
             central = self.filter(came, |all| all.before_team()).await;
             messages.before_team =
-                central.as_ref().and_then(|it| unless_blocked(came, &it.delivery));
+                central.as_ref().and_then(|it| unless_blocked(came.bytes(), &it.delivery));
         }
         if let Some(blocking) = checker.blocking(inspection, tool, messages).await {
             examined.finds.push((blocking.rule, 1));
@@ -213,8 +197,12 @@ impl Inspector {
 
     /// Inspects the call's response. Returns the message to send instead, or `None` to send the
     /// original, and whether anything was redacted or blocked.
-    pub(crate) async fn answer(&self, came: &Bytes) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
+    pub(crate) async fn answer(
+        &self,
+        came: &ParsedMessage,
+    ) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
         let (mut delivery, place) = self.evaluate(came, None).await;
+        let came = came.bytes();
         let is_changed = self.wraps() || matches!(delivery, Delivery::Redacted(_));
         if is_changed && self.must_be_exact.load(Ordering::Relaxed) {
             delivery = Delivery::Withheld(NOT_EXACT.to_owned());

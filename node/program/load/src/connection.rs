@@ -211,7 +211,7 @@ impl LoadConnection {
                     | ServerMessage::Invalid(_) => false,
                 };
                 // If no response comes, the stream's last message is checked in its place.
-                self.message = message;
+                self.message = message.into();
                 if is_answer {
                     return Ok(before);
                 }

@@ -33,6 +33,7 @@ mod message;
 mod meta;
 mod params;
 mod parse;
+mod parsed;
 mod peek_id;
 mod quote;
 mod result_field;
@@ -51,6 +52,7 @@ pub use crate::message::{ArgumentKeys, Message, MessageHead, Reader, ToolCall, i
 pub use crate::meta::{with_changing_tools, with_meta, with_notice, without_blocked_extensions};
 pub use crate::params::ParamHeaders;
 pub use crate::parse::Parser;
+pub use crate::parsed::ParsedMessage;
 pub use crate::peek_id::RequestIdScanner;
 pub use crate::reply::JsonReply;
 pub use crate::result_field::ResultField;

@@ -126,9 +126,9 @@ pub fn filter_event<E: Into<ListEntry>>(
     era: Era,
     shows: impl FnMut(&str) -> E,
 ) -> Result<ListReply, ListError> {
-    let data = event.data.clone().ok_or(ListError::NoData)?;
+    let data = event.data.as_deref().ok_or(ListError::NoData)?.to_vec();
     Ok(match filter(parser, data, id, era, shows)? {
-        ListReply::Error { .. } => ListReply::Error { bytes: event.raw.clone() },
+        ListReply::Error { .. } => ListReply::Error { bytes: event.raw.to_vec() },
         ListReply::Tools(page) => {
             ListReply::Tools(Page { bytes: with_data(&event.raw, &page.bytes), ..page })
         }

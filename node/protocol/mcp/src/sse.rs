@@ -10,7 +10,9 @@
 //! a mark before any other line ends the stream.
 
 use std::mem;
+use std::ops::Deref;
 
+use bytes::{Buf as _, Bytes};
 use memchr::{memchr2, memchr2_iter};
 use thiserror::Error;
 
@@ -28,13 +30,48 @@ const USUAL_FIELDS_BYTES: usize = 128;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
     /// The exact bytes.
-    pub raw: Vec<u8>,
+    pub raw: Bytes,
     /// The `data` lines, joined with line feeds. `None`: no data, so clients dispatch no event.
-    pub data: Option<Vec<u8>>,
+    pub data: Option<Bytes>,
     /// The last `event` line.
     pub name: Option<Vec<u8>>,
     /// The last `id` line. A stream that ends after one may be resumed.
     pub id: Option<Vec<u8>>,
+}
+
+impl Event {
+    /// Reads the fields of a complete piece. Data of one line is a slice of it.
+    fn of(raw: Bytes) -> Self {
+        let mut event = Self::default();
+        let mut data_lines = Vec::new();
+        let mut rest = &*raw;
+        while !rest.is_empty() {
+            let (line, _, after) = split_line(rest);
+            rest = after;
+            match field(line) {
+                Some((b"data", value)) => data_lines.push(value),
+                Some((b"event", value)) => event.name = Some(value.to_vec()),
+                Some((b"id", value)) if !value.contains(&0) => event.id = Some(value.to_vec()),
+                Some(_) | None => {}
+            }
+        }
+        event.data = match *data_lines {
+            [] => None,
+            [only] => Some(raw.slice_ref(only)),
+            _ => Some(data_lines.join(&b'\n').into()),
+        };
+        Self { raw, ..event }
+    }
+
+    /// The same event with other data.
+    #[must_use]
+    pub fn with_data(self, message: Bytes) -> Self {
+        if self.data.as_ref() == Some(&message) {
+            return self;
+        }
+        let raw = escape_extra_line_breaks(with_data(&self.raw, &message)).into();
+        Self { raw, data: Some(message), ..self }
+    }
 }
 
 /// An error that ends the stream.
@@ -52,9 +89,9 @@ pub enum SseError {
 #[derive(Debug)]
 pub struct Splitter {
     limit: usize,
-    /// The event being gathered.
-    event: Event,
-    /// Where the line being gathered begins in the event's raw bytes.
+    /// The bytes of the unfinished event that came in earlier chunks.
+    earlier: Vec<u8>,
+    /// Where the unfinished line begins in the event.
     line: usize,
     /// Whether the event has a line that is not a comment.
     has_fields: bool,
@@ -69,7 +106,7 @@ impl Splitter {
     pub fn new(limit: usize) -> Self {
         Self {
             limit,
-            event: Event::default(),
+            earlier: Vec::new(),
             line: 0,
             has_fields: false,
             after_return: false,
@@ -77,28 +114,55 @@ impl Splitter {
         }
     }
 
-    /// Consumes the next bytes and returns the pieces that they complete. After an error, the
-    /// stream must be abandoned.
+    /// Like [`Self::push_shared`], for bytes that must be copied.
     pub fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, SseError> {
+        self.push_shared(Bytes::copy_from_slice(chunk))
+    }
+
+    /// Consumes the next bytes and returns the pieces that they complete. A piece that lies within
+    /// the chunk is a slice of it. After an error, the stream must be abandoned.
+    pub fn push_shared(&mut self, mut chunk: Bytes) -> Result<Vec<Event>, SseError> {
         let mut done = Vec::new();
-        if chunk.is_empty() {
-            return Ok(done);
-        }
-        let mut rest = chunk;
-        if mem::take(&mut self.after_return)
-            && let Some((b'\n', after)) = rest.split_first()
-        {
-            rest = after;
-            self.end_of_return(&mut done);
-        }
-        while !rest.is_empty() {
-            let (line, ending, after) = split_line(rest);
-            self.extend(line)?;
-            if !ending.is_empty() {
-                self.end_line(ending, &mut done)?;
-                self.after_return = ending == b"\r" && after.is_empty();
+        // The chunk's bytes up to here are whole lines of the unfinished event.
+        let mut read = 0;
+        if !chunk.is_empty() && mem::take(&mut self.after_return) && chunk.starts_with(b"\n") {
+            if self.earlier.is_empty() {
+                done.push(self.complete(chunk.split_to(1)));
+            } else {
+                read = 1;
+                self.line += 1;
             }
-            rest = after;
+        }
+        while read < chunk.len() {
+            let (line, ending, after) = split_line(chunk.split_at(read).1);
+            if self.earlier.len() + read + line.len() > self.limit {
+                return Err(SseError::EventTooLarge { limit: self.limit });
+            }
+            if ending.is_empty() {
+                break;
+            }
+            self.after_return = ending == b"\r" && after.is_empty();
+            read += line.len() + ending.len();
+            if mem::take(&mut self.is_first_line) && self.line_begins_with(MARK, &chunk) {
+                let of_earlier = self.earlier.len().min(MARK.len());
+                self.earlier.drain(..of_earlier);
+                chunk.advance(MARK.len() - of_earlier);
+                read -= MARK.len() - of_earlier;
+            }
+            if self.line_begins_with(MARK, &chunk) {
+                return Err(SseError::ByteOrderMark);
+            }
+            let is_blank = [b"\n", b"\r"].iter().any(|end| self.line_begins_with(*end, &chunk));
+            self.has_fields |= !is_blank && !self.line_begins_with(b":", &chunk);
+            self.line = self.earlier.len() + read;
+            // A comment before any field belongs to no event, so emit it immediately.
+            if is_blank || !self.has_fields {
+                done.push(self.complete(chunk.split_to(mem::take(&mut read))));
+            }
+        }
+        if !chunk.is_empty() {
+            self.earlier.reserve(chunk.len() + EVENT_END_BYTES);
+            self.earlier.extend_from_slice(&chunk);
         }
         Ok(done)
     }
@@ -106,63 +170,23 @@ impl Splitter {
     /// Returns the bytes of an unfinished event at the end of the stream. Clients never dispatch
     /// such an event, so it is safe to drop.
     pub fn finish(self) -> Vec<u8> {
-        self.event.raw
+        self.earlier
     }
 
-    fn extend(&mut self, bytes: &[u8]) -> Result<(), SseError> {
-        if self.event.raw.len() + bytes.len() > self.limit {
-            return Err(SseError::EventTooLarge { limit: self.limit });
-        }
-        self.event.raw.reserve(bytes.len() + EVENT_END_BYTES);
-        self.event.raw.extend_from_slice(bytes);
-        Ok(())
+    /// The line may have begun in an earlier chunk.
+    fn line_begins_with(&self, start: &[u8], chunk: &[u8]) -> bool {
+        self.earlier.iter().chain(chunk).skip(self.line).take(start.len()).eq(start)
     }
 
-    /// Handles the line feed of a CRLF that was split across chunks.
-    fn end_of_return(&mut self, done: &mut Vec<Event>) {
-        self.event.raw.push(b'\n');
-        self.line = self.event.raw.len();
-        if self.line == 1 {
-            done.push(mem::take(&mut self.event));
-            self.line = 0;
+    /// Ends the unfinished piece with these bytes.
+    fn complete(&mut self, end: Bytes) -> Event {
+        self.line = 0;
+        self.has_fields = false;
+        if self.earlier.is_empty() {
+            return Event::of(end);
         }
-    }
-
-    fn end_line(&mut self, ending: &[u8], done: &mut Vec<Event>) -> Result<(), SseError> {
-        if mem::take(&mut self.is_first_line) && self.event.raw.starts_with(MARK) {
-            self.event.raw.drain(..MARK.len());
-        }
-        let line = self.event.raw.get(self.line..).unwrap_or_default();
-        if line.starts_with(MARK) {
-            return Err(SseError::ByteOrderMark);
-        }
-        let is_blank = line.is_empty();
-        let is_comment = line.first() == Some(&b':');
-        match field(line) {
-            Some((b"data", value)) => {
-                let value = value.to_vec();
-                match &mut self.event.data {
-                    None => self.event.data = Some(value),
-                    Some(data) => {
-                        data.push(b'\n');
-                        data.extend_from_slice(&value);
-                    }
-                }
-            }
-            Some((b"event", value)) => self.event.name = Some(value.to_vec()),
-            Some((b"id", value)) if !value.contains(&0) => self.event.id = Some(value.to_vec()),
-            Some(_) | None => {}
-        }
-        self.has_fields |= !is_blank && !is_comment;
-        self.event.raw.extend_from_slice(ending);
-        self.line = self.event.raw.len();
-        // A comment before any field belongs to no event, so emit it immediately.
-        if is_blank || !self.has_fields {
-            self.line = 0;
-            self.has_fields = false;
-            done.push(mem::take(&mut self.event));
-        }
-        Ok(())
+        self.earlier.extend_from_slice(&end);
+        Event::of(mem::take(&mut self.earlier).into())
     }
 }
 
@@ -170,7 +194,7 @@ impl Splitter {
 /// ends lines at CR and LF. Clients that split text as Python does also end them at other
 /// characters, and could see a `data` line inside a comment or a string. Valid JSON has those
 /// characters only inside strings, where an escape is equivalent.
-pub fn escape_extra_line_breaks(raw: Vec<u8>) -> Vec<u8> {
+pub fn escape_extra_line_breaks<B: Deref<Target = [u8]> + From<Vec<u8>>>(raw: B) -> B {
     let ends_lines = |at: usize| match raw.get(at..).unwrap_or_default() {
         // Replace with a space. Deleting the byte could join `d` and `ata:` into uninspected data.
         [0x0b | 0x0c | 0x1c | 0x1d | 0x1e, ..] => Some((1, " ")),
@@ -197,11 +221,11 @@ pub fn escape_extra_line_breaks(raw: Vec<u8>) -> Vec<u8> {
             at += 1;
         }
     }
-    out
+    out.into()
 }
 
 /// Removes the text of each comment from an event. The empty comments still act as keep-alives.
-pub fn without_comments(raw: Vec<u8>) -> Vec<u8> {
+pub fn without_comments(raw: Bytes) -> Bytes {
     let mut line_starts = memchr2_iter(b'\n', b'\r', &raw).map(|end| end + 1).chain([0]);
     if !line_starts.any(|start| raw.get(start) == Some(&b':')) {
         return raw;
@@ -214,7 +238,7 @@ pub fn without_comments(raw: Vec<u8>) -> Vec<u8> {
         plain.extend_from_slice(ending);
         rest = after;
     }
-    plain
+    plain.into()
 }
 
 /// The data of a text that is one whole event with one `data` line, and at most a name before it.

@@ -97,7 +97,7 @@ pub use self::placeholder::placeholders;
 pub use self::replay::is_omitted;
 pub use self::results::{
     Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultCheck,
-    ResultReader, result_texts, write_labels,
+    parse_result, result_texts, write_labels,
 };
 pub use self::schema::{Schema, SchemaViolation, UnusableSchemaPart};
 pub use self::stack::{PolicyStack, StackLayer};

@@ -12,7 +12,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub use self::labels::{LABELS_KEY, LabelsInsertionPoint, write_labels};
-pub use self::reader::ResultReader;
+use self::reader::parse_for_inspection;
+pub use self::reader::parse_result;
 use self::search::RuleSearch;
 use self::texts::{FieldFormat, Texts};
 use crate::compile::{Plan, Policy};
@@ -61,8 +62,8 @@ pub struct ResultCheck<'p> {
 /// The decoded texts of a message that `results` rules search, as a JSON array. `None` if the
 /// message cannot be read.
 pub fn result_texts(message: &[u8]) -> Option<String> {
-    let mut reader = ResultReader::default();
-    let texts = Texts::of(reader.inspected(message)?.root());
+    let json = parse_for_inspection(message)?;
+    let texts = Texts::of(json.root());
     let mut list = String::from("[");
     for text in texts.values.iter().map(|it| &*it.text).chain(texts.keys(false)) {
         list.extend((list.len() > 1).then_some(','));
@@ -195,12 +196,11 @@ impl<'p> Inspection<'p> {
 
     /// Filters the `result`, `error` or `params` of one JSON-RPC message.
     pub fn examine(self, message: &[u8]) -> FilterOutcome {
-        self.examine_in(message, &mut ResultReader::default())
+        self.examine_parsed(message, parse_for_inspection(message).as_ref())
     }
 
-    /// Like [`Self::examine`], with a reader that may have parsed the message already.
-    pub fn examine_in(self, message: &[u8], reader: &mut ResultReader) -> FilterOutcome {
-        let json = reader.inspected(message);
+    /// `json` is `None` if the message cannot be parsed.
+    fn examine_parsed(self, message: &[u8], json: Option<&Json>) -> FilterOutcome {
         if self.plans().any(|plan| !plan.results.is_empty()) {
             return self.by_rules(json.map(DecodedMessage::of));
         }
@@ -214,19 +214,22 @@ impl<'p> Inspection<'p> {
         }
     }
 
-    /// Like [`Self::examine_in`], or `None` if that may take longer than `limit`. Finding that out
-    /// takes no longer either, apart from parsing the message.
+    /// Like [`Self::examine`], or `None` if that may take longer than `limit`. Finding that out
+    /// takes no longer either, apart from parsing the message. A caller that has the result of
+    /// [`parse_result`] for this message saves that by passing it.
     pub fn examine_within(
         self,
         message: &[u8],
-        reader: &mut ResultReader,
+        parsed: Option<&Json>,
         limit: Duration,
     ) -> Option<FilterOutcome> {
+        let parsed_here = if parsed.is_none() { parse_for_inspection(message) } else { None };
+        let json = parsed.or(parsed_here.as_ref());
         if self.cost(message.len()) <= limit {
-            return Some(self.examine_in(message, reader));
+            return Some(self.examine_parsed(message, json));
         }
         let rules = || self.plans().flat_map(|plan| &plan.results);
-        let json = reader.inspected(message)?;
+        let json = json?;
         let left = limit.checked_sub(cost::of_prefilters(rules(), json))?;
         let mut decoded = DecodedMessage::of(json);
         match rules().map(|rule| search::candidate_bytes(rule, &decoded.texts)).sum() {

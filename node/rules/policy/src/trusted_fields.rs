@@ -13,7 +13,7 @@ use crate::known::SetDefinition;
 use crate::limits::{RESULT_PROFILE, TRUSTED_VALUES};
 use crate::model::TrustedField;
 use crate::path::{Found, Path, read, root};
-use crate::results::reader::ResultReader;
+use crate::results::reader::parse_for_inspection;
 
 impl TrustedField {
     fn trusts(&self, row: Option<Value<'_>>, owner: Option<&str>) -> bool {
@@ -72,8 +72,8 @@ impl Policy {
 /// Reads a successful result's `structuredContent`, or else its text if that is JSON. Of several
 /// blocks none is read, because one could be an outsider's text that only looks like JSON.
 pub fn with_result_data<T>(response: &[u8], read: impl FnOnce(Value<'_>) -> T) -> Option<T> {
-    let mut reader = ResultReader::default();
-    let result = reader.inspected(response)?.root().get("result")?;
+    let parsed = parse_for_inspection(response);
+    let result = parsed.as_ref()?.root().get("result")?;
     // A finished task holds the result of its call.
     let result = result.get("taskId").and_then(|_| result.get("result")).unwrap_or(result);
     let field = |name| result.get(name).filter(|it| !it.is_null());

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use tollbook_mcp::inspect::{RpcResponse, ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, frame};
-use tollbook_policy::ResultReader;
+use tollbook_policy::parse_result;
 
 use crate::skim::skims_alike;
 
@@ -56,7 +56,7 @@ fn events(bytes: &[u8], chunk: usize) -> Result<Vec<Event>, ()> {
 }
 
 fn told(events: &[Event]) -> Vec<Vec<u8>> {
-    events.iter().filter_map(|event| event.data.clone()).collect()
+    events.iter().filter_map(|event| event.data.as_deref().map(<[u8]>::to_vec)).collect()
 }
 
 fn raw(events: &[Event]) -> Vec<u8> {
@@ -124,7 +124,8 @@ fn message(bytes: &[u8]) {
     if let Ok(text) = from_utf8(bytes) {
         skims_alike(text);
     }
-    if let Some(usual) = ResultReader::default().read(bytes).and_then(classify_simple_response) {
+    if let Some(usual) = parse_result(bytes).and_then(|json| classify_simple_response(json.root()))
+    {
         assert_eq!(ServerMessage::Response(usual), seen);
     }
     if let ServerMessage::Invalid(_) = seen {

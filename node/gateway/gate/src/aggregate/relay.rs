@@ -114,7 +114,7 @@ impl PartRelay {
         let edited = edited.map(|edits| {
             sse::escape_extra_line_breaks(sse::with_data(&event.raw, edits.finish().as_bytes()))
         });
-        let raw = edited.unwrap_or(event.raw);
+        let raw = edited.unwrap_or_else(|| event.raw.into());
         if event.id.is_none() && self.merged.is_none() {
             return Some(raw);
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use tollbook_audit::hex;
-use tollbook_mcp::sse::{Event, escape_extra_line_breaks, with_data};
+use tollbook_mcp::sse::Event;
 use tollbook_mcp::with_meta;
 use tollbook_state::command::CallId;
 
@@ -38,12 +38,10 @@ impl Position {
     }
 
     /// Like `tell`, for an event whose data is the response.
-    pub(crate) fn tell_in(&self, mut event: Event) -> Event {
-        let told = event.data.as_deref().and_then(|data| self.add_to_result(data));
-        if let Some(response) = told {
-            event.raw = escape_extra_line_breaks(with_data(&event.raw, &response));
-            event.data = Some(response);
+    pub(crate) fn tell_in(&self, event: Event) -> Event {
+        match event.data.as_deref().and_then(|data| self.add_to_result(data)) {
+            Some(response) => event.with_data(response.into()),
+            None => event,
         }
-        event
     }
 }

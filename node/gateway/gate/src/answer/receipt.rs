@@ -89,7 +89,7 @@ impl ReceiptDraft {
     /// headers are already sent, it is a comment before the last event.
     pub(crate) fn add_to(&self, headers: &mut HeaderMap, body: &mut Bytes, has_begun: bool) {
         let token = if has_begun || headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
-            let events = Splitter::new(usize::MAX).push(body).unwrap_or_default();
+            let events = Splitter::new(usize::MAX).push_shared(body.clone()).unwrap_or_default();
             let message = events.into_iter().rev().find_map(|event| event.data);
             message.and_then(|message| self.sign(&message))
         } else {

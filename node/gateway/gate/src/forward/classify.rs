@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use tollbook_audit::execution::{Execution, OutcomeCause};
 use tollbook_mcp::inspect::{InvalidServerMessage, RpcResponse, ServerMessage, inspect};
-use tollbook_mcp::{Era, Id, sse};
+use tollbook_mcp::{Era, Id, ParsedMessage, sse};
 use tollbook_state::command::Status;
 use tollbook_upstream::headers::{AcceptedFormats, EVENTS};
 use tollbook_upstream::http_time::retry_after;
@@ -19,7 +19,6 @@ use crate::answer::refusal::Refusal;
 use crate::answer::reply::{JSON, Reply};
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
-use crate::inspect::read_reply;
 use crate::record::ledger::IssuedHandles;
 use crate::record::ledger::status_of;
 
@@ -39,6 +38,8 @@ pub(super) struct ClassifiedResponse {
     pub(super) reply: Result<Reply, Refusal>,
     /// True if the response came from the server, not from the gateway.
     pub(super) is_servers: bool,
+    /// That response as it was parsed.
+    pub(super) message: Option<Box<ParsedMessage>>,
 }
 
 impl ClassifiedResponse {
@@ -50,6 +51,7 @@ impl ClassifiedResponse {
             handed: IssuedHandles::default(),
             evidence: ReplyEvidence::default(),
             is_servers: false,
+            message: None,
             reply,
         }
     }
@@ -114,12 +116,14 @@ pub(super) fn classify_buffered(
     if !head.status.is_success() {
         return classify_rejected(exchange, id, head, body);
     }
-    let what = match read_reply(body) {
+    let parsed = ParsedMessage::new(body.clone());
+    let what = match parsed.classify() {
         ServerMessage::Response(response) if exchange.answers(&response) => {
             let told = exchange.position.as_ref().and_then(|at| at.add_to_result(body));
             let body = told.map_or_else(|| body.clone(), Bytes::from);
             let evidence = exchange.commit(&body);
-            let classified = classify_ending(exchange.end(response, body, evidence));
+            let classified =
+                classify_ending(exchange.end(response, body, evidence, Some(Box::new(parsed))));
             return ClassifiedResponse {
                 reply: classified.reply.map(|reply| form(exchange, head, reply.body)),
                 ..classified
@@ -171,7 +175,7 @@ fn classify_rejected(
         };
     };
     let evidence = exchange.commit(&body);
-    let classified = classify_ending(exchange.end(answer, body, evidence));
+    let classified = classify_ending(exchange.end(answer, body.into(), evidence, None));
     let head = Reply { status: shown, ..head };
     let head = head.with(CONTENT_TYPE, JSON);
     ClassifiedResponse {
@@ -236,12 +240,13 @@ pub(super) fn as_event(ending: Ending) -> Ending {
 /// Classifies the end of a stream or of a message.
 pub(super) fn classify_ending(ending: Ending) -> ClassifiedResponse {
     match ending {
-        Ending::Final { answer, raw, evidence } => {
+        Ending::Final { answer, raw, evidence, message } => {
             let status = status_of(answer.class);
             ClassifiedResponse {
                 handed: IssuedHandles::of(&answer),
                 evidence,
                 is_servers: true,
+                message,
                 ..ClassifiedResponse::new(status, Ok(Reply::empty(StatusCode::OK).body(raw)))
             }
         }

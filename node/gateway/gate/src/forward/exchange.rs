@@ -19,7 +19,7 @@ pub(super) use self::decode::negotiated;
 use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
 use tollbook_mcp::inspect::RpcResponse;
-use tollbook_mcp::{CallFate, Era, Id, reply, without_imitation};
+use tollbook_mcp::{CallFate, Era, Id, ParsedMessage, reply, without_imitation};
 use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_state::command::Status;
 use tollbook_upstream::cookies::CookieJar;
@@ -181,8 +181,9 @@ impl<'a> Exchange<'a> {
     pub(super) fn end(
         &self,
         answer: RpcResponse,
-        raw: impl Into<Bytes>,
+        raw: Bytes,
         evidence: ReplyEvidence,
+        message: Option<Box<ParsedMessage>>,
     ) -> Ending {
         if let Some(denied) = self.denied(&answer.asks) {
             // On a stream other than the call's own, only the response has the ID.
@@ -191,7 +192,7 @@ impl<'a> Exchange<'a> {
                 reply: reply::answer_denied(id, denied).stating(CallFate::MayHaveRun).into(),
             };
         }
-        Ending::Final { answer, raw: raw.into(), evidence }
+        Ending::Final { answer, raw, evidence, message }
     }
 
     /// The data that the outcome records about the call's response.

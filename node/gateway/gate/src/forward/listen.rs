@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 
 use tollbook_base::clock::Moment;
+use tollbook_mcp::ParsedMessage;
 use tollbook_mcp::inspect::{RpcResponse, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, is_task_notification};
 use tollbook_mcp::sse::{Event, Splitter, escape_extra_line_breaks, frame, without_comments};
@@ -130,7 +132,7 @@ async fn follow(
                 }
                 // A changed policy ends the stream. The client may open a new one.
                 if let Some(notices) = wanted.since(exchange).await {
-                    pass(exchange, answer, notices).await;
+                    pass(exchange, answer, notices.into()).await;
                     return;
                 }
                 if !account.confirm(gateway, exchange.grant, &mut triggers).await {
@@ -153,7 +155,7 @@ async fn follow(
         let Ok(data) = data.into_data() else {
             continue;
         };
-        let Ok(mut events) = splitter.push(&data) else {
+        let Ok(mut events) = splitter.push_shared(data) else {
             return;
         };
         if !exchange.allows_method(LISTEN) {
@@ -161,7 +163,7 @@ async fn follow(
             events = events.into_iter().filter_map(passes).collect();
         }
         for event in exchange.inspected(events, true).await {
-            let id = event.id.clone().filter(|id| !id.is_empty());
+            let id = event.event.id.clone().filter(|id| !id.is_empty());
             let (raw, is_last) = match evaluate(exchange, event) {
                 ServerEvent::Pass(raw) => (raw, false),
                 ServerEvent::Drop => continue,
@@ -199,7 +201,7 @@ fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event>
         return Some(event);
     };
     if let Some(notice) = own_notice(exchange, &method) {
-        return Some(results::holding(event, notice.into_bytes()));
+        return Some(event.with_data(notice.into()));
     }
     let is_of_call = exchange.follows.is_some() && OF_A_CALL.contains(&&*method);
     (is_of_call || is_task_notification(&method) || method == ACKNOWLEDGED).then_some(event)
@@ -207,17 +209,17 @@ fn without_listening(exchange: &Exchange<'_>, mut event: Event) -> Option<Event>
 
 /// Sends events with a timeout, so that a stalled client cannot hold its call slot forever. Returns
 /// false if the client is gone or stalled.
-async fn pass(exchange: &Exchange<'_>, answer: &ResponseSender, raw: Vec<u8>) -> bool {
+async fn pass(exchange: &Exchange<'_>, answer: &ResponseSender, raw: Bytes) -> bool {
     if raw.is_empty() {
         return true;
     }
-    let passed = answer.chunk(raw.into());
+    let passed = answer.chunk(raw);
     tokio::time::timeout(exchange.gateway.deadlines().body, passed).await == Ok(true)
 }
 
 /// The classification of an event on a server's notification stream.
 enum ServerEvent {
-    Pass(Vec<u8>),
+    Pass(Bytes),
     Drop,
     /// The response to a resumable call.
     Owed(Event, RpcResponse, Arc<ResumableCall>),
@@ -225,13 +227,13 @@ enum ServerEvent {
     Task(Event),
 }
 
-fn evaluate(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
+fn evaluate(exchange: &Exchange<'_>, parsed: results::ParsedEvent) -> ServerEvent {
+    let results::ParsedEvent { mut event, message } = parsed;
     event.raw = escape_extra_line_breaks(event.raw);
-    // A comment, or a priming event.
-    let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
+    let Some((_, class)) = message else {
         return ServerEvent::Pass(event.raw);
     };
-    match inspect(data) {
+    match class {
         ServerMessage::Notification { method } if is_task_notification(&method) => {
             ServerEvent::Task(event)
         }
@@ -249,6 +251,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
                 answer,
                 event.raw,
                 ReplyEvidence::default(),
+                None,
             ))),
             // Other responses pass only for recorded calls. A tool list would be unfiltered.
             Some(id) => match debt_of(exchange, id) {
@@ -262,9 +265,9 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event) -> ServerEvent {
 }
 
 /// The event for a response that needs no new record.
-fn event_of(ending: Ending) -> Vec<u8> {
+fn event_of(ending: Ending) -> Bytes {
     let reply = classify_ending(as_event(ending)).reply;
-    reply.map(|reply| reply.body.into()).unwrap_or_default()
+    reply.map(|reply| reply.body).unwrap_or_default()
 }
 
 fn debt_of(exchange: &Exchange<'_>, id: &Id) -> Option<Arc<ResumableCall>> {
@@ -279,15 +282,15 @@ async fn owed(
     mut event: Event,
     answer: RpcResponse,
     debt: &ResumableCall,
-) -> Option<Vec<u8>> {
+) -> Option<Bytes> {
     let due = debt.due(event.data.as_deref().unwrap_or_default())?;
     let id = answer.id.clone()?;
     let key = debt.committer.as_ref();
     let position = debt.position.as_ref();
     let evidence = if let Some(inspector) = &debt.inspector {
-        let came = event.data.clone().unwrap_or_default().into();
-        let delivered = results::deliver(exchange.gateway, inspector, came, key, position).await;
-        event = results::holding(event, delivered.message.into());
+        let came = ParsedMessage::new(event.data.clone().unwrap_or_default());
+        let delivered = results::deliver(exchange.gateway, inspector, &came, key, position).await;
+        event = event.with_data(delivered.message);
         delivered.evidence
     } else {
         if let Some(position) = position {
@@ -296,7 +299,7 @@ async fn owed(
         ReplyEvidence::of(key, event.data.as_deref().unwrap_or_default())
     };
     let bytes = u64::try_from(event.raw.len()).unwrap_or(u64::MAX);
-    let ending = exchange.end(answer, event.raw, evidence);
+    let ending = exchange.end(answer, event.raw, evidence, None);
     Some(match due {
         LateAnswerUse::Again => event_of(ending),
         LateAnswerUse::First => late(exchange, &id, debt, ending, bytes).await,
@@ -310,7 +313,7 @@ async fn late(
     debt: &ResumableCall,
     ending: Ending,
     bytes: u64,
-) -> Vec<u8> {
+) -> Bytes {
     let gateway = exchange.gateway;
     let ClassifiedResponse { status, cause, handed, evidence, reply, .. } =
         classify_ending(as_event(ending));
@@ -329,7 +332,7 @@ async fn late(
         .await;
     debt.settle(recorded.is_ok().then_some(status));
     match recorded.and(reply) {
-        Ok(reply) => reply.body.into(),
-        Err(_withheld) => frame(&reply::outcome_unknown(id).body),
+        Ok(reply) => reply.body,
+        Err(_withheld) => frame(&reply::outcome_unknown(id).body).into(),
     }
 }

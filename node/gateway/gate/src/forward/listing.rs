@@ -65,7 +65,7 @@ pub(crate) async fn list(
             let gathered = stream::gather(&exchange, body).await;
             let BufferedStream { before, last } = gathered.map_err(Refusal::UpstreamBroken)?;
             if exchange.forms() == AcceptedFormats::Json {
-                let list = Filtered::Body(last.data.unwrap_or_default().into());
+                let list = Filtered::Body(last.data.unwrap_or_default());
                 (head.reply, None, list)
             } else {
                 (head.reply, Some(before), Filtered::Event(last))

@@ -8,7 +8,7 @@ use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{
     Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments,
 };
-use tollbook_mcp::{Id, ResultField, without_blocked_extensions, without_imitation};
+use tollbook_mcp::{Id, ParsedMessage, ResultField, without_blocked_extensions};
 use tollbook_policy::Delivery;
 use tollbook_state::command::FilteringExtent;
 use tollbook_upstream::headers::is_event_stream;
@@ -21,9 +21,44 @@ use crate::answer::reply::ResponseSender;
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::{Committer, ReplyEvidence};
 use crate::gateway::Gateway;
-use crate::inspect::{Inspector, read_reply};
+use crate::inspect::Inspector;
 use crate::pinned_content::allows_skills;
 use crate::record::ledger::{Admitted, IssuedHandles};
+
+/// An event with its message, which is parsed and classified once.
+pub(super) struct ParsedEvent {
+    pub(super) event: Event,
+    /// `None` for a comment, and for a priming event, which has only an ID.
+    pub(super) message: Option<(ParsedMessage, ServerMessage)>,
+}
+
+impl ParsedEvent {
+    fn new(event: Event) -> Self {
+        let message = event.data.clone().filter(|data| !data.is_empty()).map(|data| {
+            let parsed = ParsedMessage::new(data);
+            let class = parsed.classify();
+            (parsed, class)
+        });
+        Self { event, message }
+    }
+
+    /// Replaces the message, if `edit` returns another.
+    fn edited(self, edit: impl FnOnce(&ParsedMessage) -> Option<Vec<u8>>) -> Self {
+        match self.message.as_ref().and_then(|(parsed, _)| edit(parsed)) {
+            Some(message) => Self::new(self.event.with_data(message.into())),
+            None => self,
+        }
+    }
+
+    /// Redacts an event that is not the call's response. `None` if the rules block it.
+    async fn redacted(self, inspector: &Inspector) -> Option<Self> {
+        match inspector.examine(&self.message.as_ref()?.0).await {
+            Delivery::Unchanged => Some(self),
+            Delivery::Redacted(rest) => Some(self.edited(|_| Some(rest.into_bytes()))),
+            Delivery::Withheld(_) => None,
+        }
+    }
+}
 
 /// A response as its client receives it.
 pub(super) struct Delivered {
@@ -60,8 +95,8 @@ impl Forwarded {
         };
         let key = admitted.committer();
         let position = admitted.position();
-        let delivered =
-            deliver(gateway, inspector, came.clone(), key.as_ref(), position.as_ref()).await;
+        let parsed = ParsedMessage::reusing(self.message.take().map(|it| *it), came.clone());
+        let delivered = deliver(gateway, inspector, &parsed, key.as_ref(), position.as_ref()).await;
         self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
             let task = self.outcome.handed.task;
@@ -78,14 +113,15 @@ impl Forwarded {
 pub(super) async fn deliver(
     gateway: &Gateway,
     inspector: &Inspector,
-    came: Bytes,
+    came: &ParsedMessage,
     key: Option<&Committer>,
     position: Option<&Position>,
 ) -> Delivered {
-    let (given, removal) = inspector.answer(&came).await;
-    let told = position.and_then(|at| at.add_to_result(given.as_deref().unwrap_or(&came)));
+    let (given, removal) = inspector.answer(came).await;
+    let came = came.bytes();
+    let told = position.and_then(|at| at.add_to_result(given.as_deref().unwrap_or(came)));
     let given = told.or(given);
-    let message = given.as_deref().unwrap_or(&came);
+    let message = given.as_deref().unwrap_or(came);
     if let Some(removal) = removal {
         gateway.metrics.removed(removal);
     }
@@ -94,27 +130,15 @@ pub(super) async fn deliver(
         inspector.note_change(removal, key.and_then(|key| key.delivered(message)));
     }
     Delivered {
-        evidence: ReplyEvidence::of(key, if is_changed { &came } else { message }),
+        evidence: ReplyEvidence::of(key, if is_changed { came } else { message }),
         is_withheld: removal == Some(FilteringExtent::Withheld),
-        message: given.map_or(came, Bytes::from),
+        message: given.map_or_else(|| came.clone(), Bytes::from),
     }
 }
 
 /// Redacts an event that is not the call's response. `None` if the rules block it.
 pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Event> {
-    match inspector.examine(event.data.clone()?.into()).await {
-        Delivery::Unchanged => Some(event),
-        Delivery::Redacted(rest) => Some(holding(event, rest.into_bytes())),
-        Delivery::Withheld(_) => None,
-    }
-}
-
-pub(super) fn holding(mut event: Event, message: Vec<u8>) -> Event {
-    if event.data.as_ref() != Some(&message) {
-        event.raw = escape_extra_line_breaks(with_data(&event.raw, &message));
-        event.data = Some(message);
-    }
-    event
+    Some(ParsedEvent::new(event).redacted(inspector).await?.event)
 }
 
 /// The event that carries a call's response.
@@ -127,19 +151,20 @@ fn only_event(body: &Bytes) -> Option<FinalEvent> {
     if let Some(data) = only_data(body) {
         return Some(FinalEvent { raw: body.clone(), data: body.slice_ref(data) });
     }
-    let mut events = Splitter::new(usize::MAX).push(body).ok()?.into_iter();
-    events.find_map(|event| Some(FinalEvent { data: event.data?.into(), raw: event.raw.into() }))
+    let mut events = Splitter::new(usize::MAX).push_shared(body.clone()).ok()?.into_iter();
+    events.find_map(|event| Some(FinalEvent { data: event.data?, raw: event.raw }))
 }
 
 impl Exchange<'_> {
     /// Redacts the events and drops the blocked ones. Their labelled text has been counted when
     /// this returns. `is_delivered` is true if the client gets more than the final response.
-    pub(super) async fn inspected(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
-        let honest = |event: Event| match event.data.as_deref().and_then(without_imitation) {
-            Some(message) => holding(event, message),
-            None => event,
-        };
-        let events = Vec::from_iter(events.into_iter().map(honest));
+    pub(super) async fn inspected(
+        &self,
+        events: Vec<Event>,
+        is_delivered: bool,
+    ) -> Vec<ParsedEvent> {
+        let events = events.into_iter().map(ParsedEvent::new);
+        let events = Vec::from_iter(events.map(|it| it.edited(ParsedMessage::without_imitation)));
         if self.sent.pinned.is_none()
             && self.inspector.is_none()
             && self.policy().is_none_or(|policy| !policy.controls_tools())
@@ -149,7 +174,7 @@ impl Exchange<'_> {
         Box::pin(self.inspect_all(events, is_delivered)).await
     }
 
-    async fn inspect_all(&self, events: Vec<Event>, is_delivered: bool) -> Vec<Event> {
+    async fn inspect_all(&self, events: Vec<ParsedEvent>, is_delivered: bool) -> Vec<ParsedEvent> {
         let of_all = if self.inspector.is_none() { self.policy() } else { None };
         let scope = self.gateway.policies.inspection_scope(self.grant, None);
         let of_all =
@@ -158,27 +183,21 @@ impl Exchange<'_> {
         let mut evaluated = Vec::with_capacity(events.len());
         for mut event in events {
             if inspector.is_some() {
-                event.raw = without_comments(event.raw);
+                event.event.raw = without_comments(event.event.raw);
             }
-            let (method, id) = match event.data.as_deref().map(read_reply) {
-                Some(ServerMessage::Notification { method }) if !is_task_notification(&method) => {
-                    (method, None)
+            let (method, id) = match &event.message {
+                Some((_, ServerMessage::Notification { method }))
+                    if !is_task_notification(method) =>
+                {
+                    (method.clone(), None)
                 }
-                Some(ServerMessage::Request { id, method }) if self.lets_through(&method) => {
-                    (method, Some(id))
+                Some((_, ServerMessage::Request { id, method })) if self.lets_through(method) => {
+                    (method.clone(), Some(id.clone()))
                 }
-                Some(ServerMessage::Response(response)) if self.answers(&response) => {
-                    if let Some(pinned) =
-                        self.pinned(event.data.as_deref().unwrap_or_default()).await
-                    {
-                        event = holding(event, pinned);
-                    }
-                    if let Some(described) =
-                        self.described(event.data.as_deref().unwrap_or_default())
-                    {
-                        event = holding(event, described);
-                    }
-                    evaluated.push((Some(event), None));
+                Some((parsed, ServerMessage::Response(response))) if self.answers(response) => {
+                    let pinned = self.pinned(parsed.bytes()).await;
+                    let event = event.edited(|_| pinned);
+                    evaluated.push((Some(event.edited(|it| self.described(it.bytes()))), None));
                     continue;
                 }
                 // Late responses and task notifications are inspected where they are recorded.
@@ -190,13 +209,13 @@ impl Exchange<'_> {
             let event = match inspector {
                 _ if !is_delivered => Some(event),
                 _ if self.may_be_of_another_tool(&method) => None,
-                Some(inspector) => of_event(inspector, event).await,
+                Some(inspector) => event.redacted(inspector).await,
                 None => Some(event),
             };
             evaluated.push((event, Some((method, id))));
         }
         let is_counted = self.count(inspector).await;
-        let pass = |(event, own): (Option<Event>, Option<(String, Option<Id>)>)| {
+        let pass = |(event, own): (Option<ParsedEvent>, Option<(String, Option<Id>)>)| {
             let event = if is_counted || own.is_none() { event } else { None };
             if let (None, Some((method, Some(id)))) = (&event, own) {
                 self.answer_server(&id, &method);

@@ -6,20 +6,20 @@ use http_body_util::BodyExt;
 
 use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::Moment;
-use tollbook_mcp::Era;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, ServerMessage};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{Event, Splitter, SseError, escape_extra_line_breaks};
+use tollbook_mcp::{Era, ParsedMessage};
 use tollbook_upstream::ReplyBody;
 use tollbook_upstream::headers::AcceptedFormats;
 
 use super::classify::{MISMATCHED_RESPONSE, describe_invalid};
 use super::exchange::Exchange;
+use super::results::ParsedEvent;
 use super::tasks;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
-use crate::inspect::read_reply;
 use crate::sessions::in_flight::StopReason;
 
 /// The notification by which a server reports progress.
@@ -32,7 +32,13 @@ pub(super) enum Ending {
     /// The node is stopping, and the drain period has ended.
     Cut,
     /// The call's response: a body, or an event's raw bytes.
-    Final { answer: RpcResponse, raw: Bytes, evidence: ReplyEvidence },
+    Final {
+        answer: RpcResponse,
+        raw: Bytes,
+        evidence: ReplyEvidence,
+        /// The server's message, if it still has to be inspected.
+        message: Option<Box<ParsedMessage>>,
+    },
     /// A lock interrupted the call.
     Locked,
     /// The stream ended after an event ID, so the server may deliver the rest on another stream.
@@ -54,15 +60,15 @@ pub(super) struct BufferedStream {
 
 /// What to do with one event.
 pub(super) enum EventAction {
-    Pass(Vec<u8>),
+    Pass(Bytes),
     /// Forward the event. It shows that the server is working, so the call's timeout restarts.
-    Report(Vec<u8>),
+    Report(Bytes),
     Drop,
     /// Drop an unexpected event. The text describes it, in case no response follows.
     Odd(&'static str),
     /// A task status notification, which is handled like a response to `tasks/get`.
     Task(Event),
-    End(Event, RpcResponse),
+    End(Event, RpcResponse, Box<ParsedMessage>),
 }
 
 /// Relays events to the client until the final one, which is held back. A client that does not
@@ -112,12 +118,12 @@ async fn follow_to_end(
             Ok(None) => return Err(Ending::Trouble(without_answer(odd))),
         };
         *bytes = bytes.saturating_add(data.len());
-        let events = splitter.push(&data);
+        let events = splitter.push_shared(data);
         let events = events.map_err(|error| unreadable(exchange, error, *bytes))?;
         let has_id = |event: &Event| event.id.as_ref().is_some_and(|id| !id.is_empty());
         resumable |= events.iter().any(has_id);
         for event in exchange.inspected(events, takes_events).await {
-            let id = event.id.clone().filter(|id| !id.is_empty());
+            let id = event.event.id.clone().filter(|id| !id.is_empty());
             let step = match evaluate(exchange, event, takes_events) {
                 EventAction::Task(event) => tasks::evaluate(exchange, event).await,
                 step @ (EventAction::Drop
@@ -141,7 +147,7 @@ async fn follow_to_end(
                     // A client disconnect cancels nothing in the legacy era, and `next` handles it
                     // in the modern era. A stalled client can hold up its call only as long as the
                     // server could.
-                    let passed = tokio::time::timeout(until.left(now), answer.chunk(raw.into()));
+                    let passed = tokio::time::timeout(until.left(now), answer.chunk(raw));
                     let passed = tokio::select! {
                         passed = passed => passed.is_ok(),
                         ending = exchange.stopped(&[StopReason::Lock, StopReason::Moved]) => {
@@ -158,8 +164,8 @@ async fn follow_to_end(
                 }
                 EventAction::Drop | EventAction::Task(_) => {}
                 EventAction::Odd(what) => odd = Some(what),
-                EventAction::End(event, answered) => {
-                    return end(exchange, event, answered).map_err(Ending::Trouble);
+                EventAction::End(event, answered, parsed) => {
+                    return end(exchange, event, answered, parsed).map_err(Ending::Trouble);
                 }
             }
         }
@@ -170,6 +176,7 @@ fn end(
     exchange: &Exchange<'_>,
     event: Event,
     answered: RpcResponse,
+    parsed: Box<ParsedMessage>,
 ) -> Result<Ending, UpstreamFailure> {
     exchange.answered(event.data.as_deref().unwrap_or_default());
     let event = match &exchange.position {
@@ -183,10 +190,8 @@ fn end(
         return Err(UpstreamFailure::too_large(limit, bytes));
     }
     let evidence = exchange.commit(&message);
-    if exchange.forms() == AcceptedFormats::Json {
-        return Ok(exchange.end(answered, message, evidence));
-    }
-    Ok(exchange.end(answered, event.raw, evidence))
+    let raw = if exchange.forms() == AcceptedFormats::Json { message } else { event.raw };
+    Ok(exchange.end(answered, raw, evidence, Some(parsed)))
 }
 
 /// Buffers a whole stream, for responses that are examined before anything is forwarded. The client
@@ -222,7 +227,7 @@ async fn gather_to_end(
     let mut odd = None;
     while let Some(data) = next(exchange, body, &mut unknown, exchange.deadline).await? {
         bytes = bytes.saturating_add(data.len());
-        let events = splitter.push(&data);
+        let events = splitter.push_shared(data);
         let events = events.map_err(|error| unreadable(exchange, error, bytes))?;
         let takes_events = exchange.forms() != AcceptedFormats::Json;
         for event in exchange.inspected(events, takes_events).await {
@@ -231,14 +236,14 @@ async fn gather_to_end(
                 EventAction::Drop | EventAction::Task(_) => {}
                 EventAction::Odd(what) => odd = Some(what),
                 // A buffered response must not make any request of the client.
-                EventAction::End(_, answered)
+                EventAction::End(_, answered, _)
                     if answered.class == ResponseClass::InputRequired
                         || exchange.denied(&answered.asks).is_some() =>
                 {
                     let what = UpstreamFailure::unreadable("a request where none is allowed");
                     return Err(Ending::Trouble(what));
                 }
-                EventAction::End(last, _) => {
+                EventAction::End(last, ..) => {
                     let size = last.data.as_deref().unwrap_or_default().len();
                     if size > limits.reply_bytes {
                         return Err(too_large(exchange, size));
@@ -314,10 +319,10 @@ fn too_large(exchange: &Exchange<'_>, bytes: usize) -> Ending {
     Ending::Trouble(UpstreamFailure::too_large(exchange.gateway.limits.reply_bytes, bytes))
 }
 
-fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAction {
+fn evaluate(exchange: &Exchange<'_>, parsed: ParsedEvent, may_ask: bool) -> EventAction {
+    let ParsedEvent { mut event, message } = parsed;
     event.raw = escape_extra_line_breaks(event.raw);
-    // A priming event has an id and no message.
-    let Some(data) = event.data.as_deref().filter(|data| !data.is_empty()) else {
+    let Some((parsed, class)) = message else {
         return EventAction::Pass(event.raw);
     };
     // Only the response may exceed `limits.event_bytes`.
@@ -328,7 +333,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
         tracing::warn!(server, limit, "dropped {what} larger than `limits.event_bytes`");
         EventAction::Drop
     };
-    match read_reply(data) {
+    match class {
         ServerMessage::Notification { method } if fits && is_task_notification(&method) => {
             EventAction::Task(event)
         }
@@ -345,7 +350,7 @@ fn evaluate(exchange: &Exchange<'_>, mut event: Event, may_ask: bool) -> EventAc
             if fits { EventAction::Drop } else { left_out("a request") }
         }
         ServerMessage::Response(response) if exchange.answers(&response) => {
-            EventAction::End(event, response)
+            EventAction::End(event, response, Box::new(parsed))
         }
         ServerMessage::Response(_) => EventAction::Odd(MISMATCHED_RESPONSE),
         ServerMessage::Invalid(invalid) => EventAction::Odd(describe_invalid(invalid)),

@@ -1,6 +1,8 @@
 //! Task status notifications from servers. Such a notification carries the same data as a response
 //! to `tasks/get`, so it is evaluated, recorded and blocked in the same way.
 
+use bytes::Bytes;
+
 use tollbook_mcp::inspect::{TaskNotification, inspect_task_notification};
 use tollbook_mcp::methods::TASKS_GET;
 use tollbook_mcp::sse::Event;
@@ -23,7 +25,7 @@ pub(super) async fn evaluate(exchange: &Exchange<'_>, event: Event) -> EventActi
 }
 
 /// The event that the client gets for a task notification. It is recorded before this returns.
-async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Vec<u8>> {
+async fn passed(exchange: &Exchange<'_>, event: &Event) -> Option<Bytes> {
     let message = event.data.as_deref().unwrap_or_default();
     // Check the policy first. Denials of requests that the client never made would only fill the
     // audit log.
@@ -82,7 +84,7 @@ async fn inspected(gateway: &Gateway, admitted: &Admitted, event: &Event) -> Opt
         given = given.and_then(|given| {
             let wrapped = inspector.wrap(given.data.as_deref()?)?.into_bytes();
             delivered = admitted.committer().and_then(|key| key.delivered(&wrapped));
-            Some(results::holding(given, wrapped))
+            Some(given.with_data(wrapped.into()))
         });
     }
     if given.is_none() {

@@ -203,7 +203,7 @@ fn a_carriage_return_at_the_end_of_a_chunk_ends_its_line_at_once() {
     // The line feed of the CRLF is forwarded immediately, not with the next event.
     let rest = splitter.push(b"\n").unwrap();
     assert_eq!(rest.len(), 1);
-    assert_eq!((rest[0].raw.as_slice(), rest[0].data.as_deref()), (&b"\n"[..], None));
+    assert_eq!((&*rest[0].raw, rest[0].data.as_deref()), (&b"\n"[..], None));
     assert!(splitter.finish().is_empty());
 }
 

@@ -1,5 +1,6 @@
 //! Property tests that must hold for any input.
 
+use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -7,8 +8,8 @@ use tollbook_mcp::inspect::{ServerMessage, classify_simple_response, inspect};
 use tollbook_mcp::list::{ListReply, filter};
 use tollbook_mcp::sse::{Event, Splitter, SseError, frame, with_data};
 use tollbook_mcp::{Era, MessageLimits, Parser, Reader};
-use tollbook_policy::ResultReader;
 use tollbook_policy::json::{Json, Kind, Value, parse};
+use tollbook_policy::parse_result;
 
 /// Texts whose mutations are likely to be where parsers differ.
 const SEEDS: &[&str] = &[
@@ -174,7 +175,7 @@ fn told(events: &[Event]) -> Vec<Event> {
     events
         .iter()
         .filter(|event| event.data.is_some() || event.id.is_some() || event.name.is_some())
-        .map(|event| Event { raw: Vec::new(), ..event.clone() })
+        .map(|event| Event { raw: Bytes::new(), ..event.clone() })
         .collect()
 }
 
@@ -321,7 +322,7 @@ proptest! {
                 let without_mark = stream.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&stream);
                 // An unterminated line keeps its byte order mark; clients never dispatch it.
                 prop_assert!(raw == without_mark || (raw == stream && cut.is_empty()));
-                let data: Vec<Vec<u8>> = cut.into_iter().filter_map(|event| event.data).collect();
+                let data: Vec<Bytes> = cut.into_iter().filter_map(|event| event.data).collect();
                 prop_assert_eq!(data, naive_data(&stream));
             }
             (cut, whole) => prop_assert!(false, "{cut:?} {whole:?}"),
@@ -482,9 +483,11 @@ fn the_response_fast_path_agrees_with_full_inspection() {
         r#""method":"ping""#,
     ]);
     let answers = results.iter().map(|result| format!(r#"{{"id":1,"result":{result}}}"#));
-    let (mut reader, mut usual) = (ResultReader::default(), 0);
+    let mut usual = 0;
     for message in answers.chain(envelopes) {
-        if let Some(response) = reader.read(message.as_bytes()).and_then(classify_simple_response) {
+        if let Some(response) =
+            parse_result(message.as_bytes()).and_then(|json| classify_simple_response(json.root()))
+        {
             let seen = inspect(message.as_bytes());
             assert_eq!(ServerMessage::Response(response), seen, "{message}");
             usual += 1;

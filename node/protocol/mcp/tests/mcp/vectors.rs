@@ -150,10 +150,14 @@ fn streams_are_cut_into_the_events_that_a_client_sees() {
             .iter()
             .map(|event| {
                 let mut seen = serde_json::Map::new();
-                let fields = [("data", &event.data), ("name", &event.name), ("id", &event.id)];
+                let fields = [
+                    ("data", event.data.as_deref()),
+                    ("name", event.name.as_deref()),
+                    ("id", event.id.as_deref()),
+                ];
                 for (key, value) in fields {
                     if let Some(value) = value {
-                        let value = String::from_utf8(value.clone()).unwrap();
+                        let value = String::from_utf8(value.to_vec()).unwrap();
                         seen.insert(key.to_owned(), Value::String(value));
                     }
                 }

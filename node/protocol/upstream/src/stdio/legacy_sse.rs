@@ -97,7 +97,7 @@ impl Events {
         let named = clock.within(by, stream.next()).await;
         let named = named.map_err(|_late| NotSent::NoStream)?;
         let named = named.filter(|(_, name)| name.as_deref() == Some(b"endpoint"));
-        let path = named.and_then(|(path, _)| String::from_utf8(path).ok());
+        let path = named.and_then(|(path, _)| String::from_utf8(path.into()).ok());
         // Require the same origin, or the server could direct messages and credentials anywhere.
         let endpoint = path.and_then(|path| target.beside(path.trim()));
         headers.remove(ACCEPT);
@@ -108,7 +108,7 @@ impl Events {
 
 impl EventReader {
     /// The data and name of the next event that has data. `None` if the stream ended or is invalid.
-    async fn next(&mut self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+    async fn next(&mut self) -> Option<(Bytes, Option<Vec<u8>>)> {
         loop {
             for event in self.ready.by_ref() {
                 if let Some(data) = event.data.filter(|data| !data.is_empty()) {
@@ -116,7 +116,7 @@ impl EventReader {
                 }
             }
             if let Ok(data) = self.body.frame().await?.ok()?.into_data() {
-                self.ready = self.splitter.push(&data).ok()?.into_iter();
+                self.ready = self.splitter.push_shared(data).ok()?.into_iter();
             }
         }
     }
@@ -139,8 +139,8 @@ impl EventReader {
                 break "ended its event stream, or sent an event that is too large".to_owned();
             };
             slot.hear(match &hidden.mask {
-                Some(mask) => mask.message(message.into()),
-                None => message.into(),
+                Some(mask) => mask.message(message),
+                None => message,
             });
         };
         slot.exit();

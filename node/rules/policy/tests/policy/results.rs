@@ -9,7 +9,7 @@ use proptest::test_runner::Config;
 use regex_automata::meta::Regex;
 use serde_json::{Value, json};
 
-use tollbook_policy::{Delivery, FilterOutcome, Policy, ResultReader, check};
+use tollbook_policy::{Delivery, FilterOutcome, Policy, check, parse_result};
 
 use crate::control::document;
 
@@ -143,11 +143,11 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
     }
 }
 
-/// Without rules, sizes are counted without copying the text, and with a reused reader.
+/// Without rules, sizes are counted without copying the text.
 #[test]
 fn labels_alone_count_the_text_that_rules_would_see() {
     let labelled = check(&document(&json!({"labels": ["public"]}))).unwrap();
-    let (ruled, mut spare) = (policy(&[redact("emails")]), ResultReader::default());
+    let ruled = policy(&[redact("emails")]);
     let long = format!(r#""{}""#, r#"\"Gr\u00f6\u00dfe\"\\\n"#.repeat(100));
     for (result, bytes) in [
         (&*long, 1100),
@@ -158,14 +158,14 @@ fn labels_alone_count_the_text_that_rules_would_see() {
     ] {
         let message = format!(r#"{{"id":"1","result":{result}}}"#);
         let inspection = labelled.inspection(Some("t"));
-        let counted = inspection.examine_in(message.as_bytes(), &mut spare);
+        let counted = inspection.examine(message.as_bytes());
         assert_eq!(counted.text_bytes, bytes, "{result}");
         assert_eq!(counted, examine(&ruled, &result), "{result}");
     }
 }
 
 #[test]
-fn a_reused_reader_never_filters_the_previous_message() {
+fn a_message_that_is_already_parsed_is_filtered_in_the_same_way() {
     let policy = policy(&[redact("emails")]);
     let inspection = policy.inspection(Some("t"));
     let messages: [&[u8]; 6] = [
@@ -176,13 +176,11 @@ fn a_reused_reader_never_filters_the_previous_message() {
         b"{\"result\":\"\xff\"}",
         b"",
     ];
-    let mut reader = ResultReader::default();
-    for before in messages {
-        for message in messages {
-            reader.read(before);
-            let examined = inspection.examine_in(message, &mut reader);
-            assert_eq!(examined, inspection.examine(message), "{message:?}");
-        }
+    for message in messages {
+        let parsed = parse_result(message);
+        let examined =
+            inspection.examine_within(message, parsed.as_ref(), std::time::Duration::MAX);
+        assert_eq!(examined, Some(inspection.examine(message)), "{message:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{
-    CallInputs, ConditionEdition, Delivery, Pin, Policy, PolicyStack, ResultReader, Verdict, check,
+    CallInputs, ConditionEdition, Delivery, Pin, Policy, PolicyStack, Verdict, check,
 };
 
 use super::detectors::{FIRST_FORMATS, FURTHER_FORMATS, NAMED_VALUES, made_up};
@@ -130,7 +130,7 @@ impl DetectorRules {
         assert_eq!(delivered, *wanted, "{message}");
         // Just below the worst case, the prefilters decide what is searched.
         let limit = rules.cost(bytes.len()).mul_f64(0.99);
-        let prefiltered = rules.examine_within(&bytes, &mut ResultReader::default(), limit);
+        let prefiltered = rules.examine_within(&bytes, None, limit);
         assert!(prefiltered.is_none_or(|it| it == outcome), "{message}");
         let withheld = self.withholding.inspection(Some("t")).examine(&bytes).delivery;
         assert_eq!(matches!(withheld, Delivery::Withheld(_)), message != wanted, "{message}");

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_policy::json::{ProfileLimits, parse};
 use tollbook_policy::{
-    CallInputs, ConditionEdition, Detector, DetectorSet, Pin, PolicyStack, ResultReader, Verdict,
+    CallInputs, ConditionEdition, Detector, DetectorSet, Pin, PolicyStack, Verdict,
 };
 
 use super::{check, document, pattern, policy, redact};
@@ -156,13 +156,13 @@ fn a_long_result_is_filtered_inline_unless_it_has_many_candidates() {
         r#""url": "https://a.example/"}"#
     );
     let ordinary = row.repeat(300);
-    let (mut texts, mut reader) = (TextGenerator::new(), ResultReader::default());
+    let mut texts = TextGenerator::new();
     for rule in [redact("secrets_v2"), redact("hidden"), redact("emails"), pattern("W1[0-9]{6}")] {
         let policy = policy(&[rule, json!({"find": "size", "value": 1 << 20, "do": "withhold"})]);
-        let mut is_inline = |text: &str| {
+        let is_inline = |text: &str| {
             let message = json!({"id": 1, "result": {"content": [{"text": text}]}}).to_string();
             let (rules, message) = (policy.inspection(Some("t")), message.as_bytes());
-            let inline = rules.examine_within(message, &mut reader, INLINE_LIMIT);
+            let inline = rules.examine_within(message, None, INLINE_LIMIT);
             inline.inspect(|inline| assert_eq!(*inline, rules.examine(message))).is_some()
         };
         assert!(is_inline(&ordinary));
