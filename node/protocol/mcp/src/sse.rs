@@ -16,7 +16,7 @@ use bytes::{Buf as _, Bytes};
 use memchr::{memchr2, memchr2_iter};
 use thiserror::Error;
 
-use tollbook_policy::scan;
+use tollbook_policy::scan::{self, ByteClass};
 
 /// U+FEFF in UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
@@ -203,10 +203,8 @@ pub fn escape_extra_line_breaks<B: Deref<Target = [u8]> + From<Vec<u8>>>(raw: B)
         [0xe2, 0x80, 0xa9, ..] => Some((3, "\\u2029")),
         _ => None,
     };
-    let candidates = scan::places(&raw, |block| {
-        let controls = scan::between(block, 0x0b, 0x0c) | scan::between(block, 0x1c, 0x1e);
-        controls | scan::equal(block, 0xc2) | scan::equal(block, 0xe2)
-    });
+    let first_bytes = &const { ByteClass::of(b"\x0b\x0c\x1c\x1d\x1e\xc2\xe2") };
+    let candidates = scan::places(&raw, first_bytes);
     if candidates.filter_map(ends_lines).next().is_none() {
         return raw;
     }

@@ -120,7 +120,7 @@ pub(crate) fn of_prefilters<'p>(
 ) -> Duration {
     let searches = rules.filter(|rule| of_search(&rule.find) > 0).count();
     let text = json.text().as_bytes();
-    let escapes = scan::places(text, |block| scan::equal(block, b'%') | scan::equal(block, b'&'));
+    let escapes = scan::places(text, &const { scan::ByteClass::of(b"%&") });
     nanos(PREFILTER, searches * text.len())
         + nanos(ESCAPE, searches * escapes.count())
         + nanos(NODE, (1 + searches) * json.node_count())

@@ -39,7 +39,7 @@ pub(crate) use self::signed_links::signed_queries;
 pub(crate) use self::urls::is_listed;
 use crate::edition::ConditionEdition;
 use crate::json::Value;
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 /// One candidate costs at most what this many bytes of a detector's worst input do.
 const CANDIDATE_BYTES: usize = 8;
@@ -328,7 +328,7 @@ impl Literals {
 
 /// The runs of digits in a text.
 fn digit_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let digits = scan::places(text, |block| scan::between(block, b'0', b'9'));
+    let digits = scan::places(text, &const { ByteClass::of(b"0123456789") });
     let starts = digits.filter(|at| !before(text, *at).last().is_some_and(u8::is_ascii_digit));
     starts.map(|start| start..run_end(text, start, |byte| byte.is_ascii_digit()))
 }

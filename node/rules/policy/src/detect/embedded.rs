@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use super::escapes::{Encodings, sequences};
 use super::{after, part, run_end};
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 /// The role of a piece of text in the embedded JSON.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,8 +68,7 @@ pub(super) fn documents(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let last = text.trim_ascii_end().len();
     let whole_string = text.get(first) == Some(&b'"') && token(text, first) == Ok(last);
     let mut at = if whole_string { last } else { 0 };
-    let mut openings =
-        scan::places(text, |block| scan::equal(block, b'{') | scan::equal(block, b'['));
+    let mut openings = scan::places(text, &const { ByteClass::of(b"{[") });
     let bracketed = iter::from_fn(move || {
         loop {
             let start = openings.find(|start| *start >= at)?;

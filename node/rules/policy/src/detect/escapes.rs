@@ -7,9 +7,9 @@ use alloc::borrow::Cow;
 use alloc::string::String;
 use core::ops::Range;
 
-use super::hidden::{is_ignorable, is_invisible, may_begin_ignorable};
+use super::hidden::{MAY_BEGIN_IGNORABLE, is_ignorable, is_invisible};
 use super::{Show, after, part, run_end};
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 /// The most nested encodings that are resolved, as in `\u0026amp;quot;`.
 const LAYERS_MAX: usize = 4;
@@ -114,15 +114,12 @@ impl<'t> Decoded<'t> {
 /// The escape sequences of a text, from left to right.
 pub(super) fn sequences(text: &str, encodings: Encodings) -> impl Iterator<Item = EscapeSequence> {
     let mut from = 0;
-    let starts = scan::places(text.as_bytes(), move |block| {
-        let is = |byte| scan::equal(block, byte);
-        let escapes = is(b'\\') | is(b'%') | is(b'&');
-        if encodings == Encodings::Invisible {
-            escapes | may_begin_ignorable(block)
-        } else {
-            escapes | is(b'[') | is(0x1b)
-        }
-    });
+    let class = if encodings == Encodings::Invisible {
+        &const { MAY_BEGIN_IGNORABLE.with(b"\\%&") }
+    } else {
+        &const { ByteClass::of(b"\\%&[\x1b") }
+    };
+    let starts = scan::places(text.as_bytes(), class);
     starts.filter_map(move |at| {
         let escape = match encodings {
             _ if at < from => return None,

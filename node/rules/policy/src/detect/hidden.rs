@@ -3,11 +3,10 @@
 use core::ops::Range;
 
 use unicode_normalization::char::is_combining_mark;
-use wide::u8x32;
 
 use super::escapes::{Decoded, Encodings};
 use super::{Show, embedded};
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 const BLACK_FLAG: char = '\u{1f3f4}';
 /// The tag sequences that turn `BLACK_FLAG` into the flags of England, Scotland and Wales.
@@ -38,24 +37,15 @@ pub(super) fn is_ignorable(c: char) -> bool {
         )
 }
 
-/// Marks the first byte of each ignorable character, among others.
-pub(super) fn may_begin_ignorable(block: u8x32) -> u8x32 {
-    may_begin_invisible(block) | scan::equal(block, 0xd8) | scan::equal(block, 0xf0)
-}
+/// The first byte of each ignorable character, among others.
+pub(super) const MAY_BEGIN_IGNORABLE: ByteClass = MAY_BEGIN_INVISIBLE.with(&[0xd8, 0xf0]);
 
-/// Marks control characters, and the UTF-8 lead bytes of the other invisible characters: 0xc2,
-/// 0xcd, 0xe1 to 0xe3, 0xef or 0xf3.
-fn may_begin_invisible(block: u8x32) -> u8x32 {
-    let is = |byte| scan::equal(block, byte);
-    let spaces = is(b'\t') | is(b'\n') | is(b'\r');
-    (scan::controls(block) ^ spaces)
-        | is(0x7f)
-        | scan::equal(block | u8x32::splat(0x20), 0xe2)
-        | is(0xcd)
-        | scan::equal(block | u8x32::splat(0x02), 0xe3)
-        | is(0xef)
-        | is(0xf3)
-}
+/// Control characters other than white space, and the UTF-8 lead bytes of the other invisible
+/// characters.
+const MAY_BEGIN_INVISIBLE: ByteClass =
+    ByteClass::of(&[0x0b, 0x0c, 0x7f, 0xc2, 0xcd, 0xe1, 0xe2, 0xe3, 0xef, 0xf3])
+        .with_range(0x00, 0x08)
+        .with_range(0x0e, 0x1f);
 
 /// Joiners, direction marks and variation selectors, which emoji and many scripts use.
 fn is_joiner(c: char) -> bool {
@@ -92,7 +82,7 @@ pub(super) fn candidates(text: &str) -> usize {
 
 /// Each invisible character with its offset.
 fn invisible_characters(text: &str) -> impl Iterator<Item = (usize, char)> {
-    let places = scan::places(text.as_bytes(), may_begin_invisible);
+    let places = scan::places(text.as_bytes(), &MAY_BEGIN_INVISIBLE);
     places.filter_map(|at| Some((at, text.get(at..)?.chars().next().filter(|c| is_invisible(*c))?)))
 }
 

@@ -6,15 +6,15 @@ use core::ops::Range;
 use regex_automata::util::lazy::Lazy;
 
 use super::names::{
-    NAME_BYTES_MAX, SecretKind, contains_in_any_case, has_small_letter, kind_at, may_end_name,
-    name_before, skip, skip_back,
+    NAME_BYTES_MAX, NameEndings, SecretKind, contains_in_any_case, has_small_letter, kind_at,
+    may_end_name, name_before, skip, skip_back,
 };
 use super::secrets::{SearchHints, SecretList};
 use super::words::{SAMPLE_BYTES, has_both_cases, is_words, percent_in_words};
 use super::{
     Literals, Show, after, before, contains, is_base64url, is_unspaced, part, run_end, run_start,
 };
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 const KEY_BYTES_MIN: usize = 16;
 pub(super) const PASSWORD_BYTES: Range<usize> = 6..129;
@@ -96,10 +96,16 @@ fn note_json_key(text: &[u8], separator: usize, hints: &mut SearchHints) {
 
 /// The separators that may be followed by a secret.
 fn separators(text: &[u8], has_marker: bool) -> impl Iterator<Item = usize> {
-    let all = scan::places(text, |block| {
-        scan::equal(block, b'=') | scan::equal(block, b':') | scan::equal(block, b'>')
-    });
-    all.filter(move |&at| match after(text, at) {
+    let endings = NameEndings::get();
+    // Most separators follow a key of JSON, and three letters rule out nearly all of those.
+    let is_ruled_out = move |at: usize| match text.get(at.wrapping_sub(4)..at + 2) {
+        Some(&[first, second, third @ b'a'..=b'z', b'"', b':', next]) => {
+            next != b'/' && !has_marker && !endings.may_have([first, second, third])
+        }
+        Some(_) | None => false,
+    };
+    let all = scan::places(text, &const { ByteClass::of(b"=:>") });
+    all.filter(move |&at| !is_ruled_out(at)).filter(move |&at| match after(text, at) {
         [b':', b'/', b'/', rest @ ..] => before(rest, USER_BYTES_MAX).contains(&b'@'),
         [b':', b':', ..] => false,
         [b':', ..] if has_marker && follows_user_flag(text, at) => true,

@@ -104,7 +104,7 @@ pub(super) enum SecretKind {
 }
 
 /// The ends of all names, in lower case and with the last letter in the lowest byte.
-struct NameEndings {
+pub(super) struct NameEndings {
     /// Three bytes of each.
     short: Vec<u32>,
     /// A bit for the [`slot`] of each of those.
@@ -118,7 +118,9 @@ static ENDINGS: Lazy<NameEndings> = Lazy::new(|| {
     let long = words.clone().map(|word| last_letters(word.as_bytes()));
     let long = long.map(|ending| (ending, u64::MAX >> (ending.leading_zeros() & !7)));
     let long = array::from_fn(|at| long.clone().filter(|it| bucket(it.0) == at).collect());
-    let short = words.chain(&["_id", "-id"]).filter_map(|word| last_three(word.as_bytes()));
+    let short = words
+        .chain(&["_id", "-id"])
+        .filter_map(|word| word.as_bytes().last_chunk().copied().map(packed));
     let short = Vec::from_iter(short);
     let slots = array::from_fn(|word| {
         let own = short.iter().map(|ending| slot(*ending)).filter(|slot| slot / 64 == word);
@@ -131,19 +133,30 @@ static ENDINGS: Lazy<NameEndings> = Lazy::new(|| {
 /// which is much quicker than reading them.
 #[inline(always)]
 pub(super) fn may_end_name(text: &[u8], end: usize) -> bool {
-    let endings = Lazy::get(&ENDINGS);
+    let endings = NameEndings::get();
     let stem_end = match before(text, end) {
         [.., b'a'..=b'z'] => end,
         _ => run_start(text, end.saturating_sub(4)..end, |b| b.is_ascii_digit() || b == b'_'),
     };
-    last_three(before(text, stem_end)).is_some_and(|last| {
-        endings.slots.get(slot(last) / 64).is_some_and(|bits| bits >> (slot(last) % 64) & 1 == 1)
+    before(text, stem_end).last_chunk().is_some_and(|&last| {
+        endings.may_have(last)
             && endings.has_letters(part(text, end.saturating_sub(2 * NAME_BYTES_MAX + 1)..end))
-            && endings.short.contains(&last)
+            && endings.short.contains(&packed(last))
     })
 }
 
 impl NameEndings {
+    pub(super) fn get() -> &'static Self {
+        Lazy::get(&ENDINGS)
+    }
+
+    /// False if no name ends with these three bytes.
+    #[inline(always)]
+    pub(super) fn may_have(&self, last: [u8; 3]) -> bool {
+        let slot = slot(packed(last));
+        self.slots.get(slot / 64).is_some_and(|bits| bits >> (slot % 64) & 1 == 1)
+    }
+
     fn has_letters(&self, name: &[u8]) -> bool {
         let letters = last_letters(name);
         let mut endings = self.long.get(bucket(letters)).into_iter().flatten();
@@ -161,10 +174,10 @@ const fn slot(ending: u32) -> usize {
     (ending.wrapping_mul(0x9e37_79b1) >> 20) as usize
 }
 
-#[inline]
-fn last_three(text: &[u8]) -> Option<u32> {
-    let [first, second, third] = text.last_chunk()?.map(|b| b.to_ascii_lowercase());
-    Some(u32::from_be_bytes([0, first, second, third]))
+#[inline(always)]
+fn packed(last: [u8; 3]) -> u32 {
+    let [first, second, third] = last.map(|b| b.to_ascii_lowercase());
+    u32::from_be_bytes([0, first, second, third])
 }
 
 fn last_letters(text: &[u8]) -> u64 {

@@ -9,7 +9,7 @@ use super::fields::{self, FieldContext};
 use super::{CANDIDATE_BYTES, Show, embedded, formats, merge, named, private_keys, run_end};
 use crate::json::{parse_syntax, push_quoted};
 use crate::limits::RESULT_PROFILE;
-use crate::scan;
+use crate::scan::{self, ByteClass};
 
 /// Bytes of the shortest text with a secret, `://:abc@`.
 const TEXT_BYTES_MIN: usize = 8;
@@ -193,13 +193,12 @@ fn tokens(text: &[u8], list: SecretList, hints: &mut SearchHints) -> Vec<Range<u
 
 /// The stretches of a text that could hold a token.
 fn long_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    const OF_TOKEN: ByteClass = ByteClass::of(b"!+=_~")
+        .with_range(b'-', b':')
+        .with_range(b'@', b'Z')
+        .with_range(b'a', b'z');
     let is_of_token =
         |b| matches!(b, b'!' | b'+' | b'-'..=b':' | b'=' | b'@'..=b'Z' | b'_' | b'a'..=b'z' | b'~');
-    let starts = scan::run_starts::<TOKEN_BYTES_MIN>(text, |block| {
-        let is = |byte| scan::equal(block, byte);
-        let within = |a, z| scan::between(block, a, z);
-        let symbols = is(b'!') | is(b'+') | is(b'=') | is(b'_') | is(b'~');
-        symbols | within(b'-', b':') | within(b'@', b'Z') | within(b'a', b'z')
-    });
+    let starts = scan::run_starts::<TOKEN_BYTES_MIN>(text, &OF_TOKEN);
     starts.map(move |start| start..run_end(text, start + TOKEN_BYTES_MIN, is_of_token))
 }

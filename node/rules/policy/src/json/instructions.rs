@@ -1,4 +1,4 @@
-//! Chooses the vector instructions of the readers at run time.
+//! Chooses the vector instructions of the readers and scanners at run time.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use fearless_simd::Level;
 
 /// A set of vector instructions that this processor has. All sets give the same results.
 #[derive(Clone, Copy, Debug)]
-pub struct InstructionSet(pub(super) Level);
+pub struct InstructionSet(pub(crate) Level);
 
 impl InstructionSet {
     /// The set that the gateway uses. AVX-512 is left out, because no test has run with it.

@@ -4,7 +4,11 @@ use alloc::string::String;
 use alloc::vec;
 use core::str::Chars;
 
-use crate::scan::{self, BLOCK_BYTES};
+use fearless_simd::prelude::*;
+use fearless_simd::{dispatch, u8x64};
+
+use super::instructions::InstructionSet;
+use crate::scan::{self, BLOCK_BYTES, ByteClass};
 
 /// A block, the second byte of an escape at its end, and a block after that escape.
 type BlockWindow = [u8; WINDOW_BYTES];
@@ -39,6 +43,11 @@ impl<'d> Unescaped<'d> {
 
     /// All characters.
     pub(crate) fn into_text(self) -> String {
+        dispatch!(InstructionSet::best().0, simd => self.decode_with(simd))
+    }
+
+    #[inline(always)]
+    fn decode_with<S: Simd>(self, simd: S) -> String {
         let mut rest = self.rest.as_str().as_bytes();
         let mut text = vec![0; rest.len() + WINDOW_BYTES];
         let mut end = 0;
@@ -54,8 +63,8 @@ impl<'d> Unescaped<'d> {
                 (length, meaning.encode_utf8(place).len())
             } else {
                 let (read, escapes) = match rest.first_chunk() {
-                    Some(window) => decode_block(window, place),
-                    None => decode_block(&padded(rest), place),
+                    Some(window) => decode_block(simd, window, place),
+                    None => decode_block(simd, &padded(rest), place),
                 };
                 (read.min(rest.len()), read.min(rest.len()) - escapes)
             };
@@ -71,7 +80,7 @@ impl<'d> Unescaped<'d> {
         let source = self.rest.as_str();
         let mut end = 0;
         let mut bytes = source.len();
-        for at in scan::places(source.as_bytes(), |block| scan::equal(block, b'\\')) {
+        for at in scan::places(source.as_bytes(), &const { ByteClass::of(b"\\") }) {
             // This backslash may be part of the previous escape.
             if at < end {
                 continue;
@@ -113,10 +122,12 @@ impl Iterator for Unescaped<'_> {
 /// JSON in a string has an escape every few bytes. Copying a whole block after each is faster than
 /// copying the right length, and the fixed sizes need no bounds checks.
 #[inline(always)]
-fn decode_block(source: &BlockWindow, text: &mut BlockWindow) -> (usize, usize) {
+fn decode_block<S: Simd>(simd: S, source: &BlockWindow, text: &mut BlockWindow) -> (usize, usize) {
     copy_block(source, text);
-    let mut backslashes =
-        source.first_chunk().map_or(0, |block| scan::bits(block, |half| scan::equal(half, b'\\')));
+    let mut backslashes = match source.first_chunk() {
+        Some(block) => u8x64::load_array_ref(simd, block).simd_eq(b'\\').to_bitmask(),
+        None => 0,
+    };
     let mut read = BLOCK_BYTES;
     let mut escapes = 0;
     while backslashes != 0 {
@@ -228,7 +239,7 @@ pub(super) fn escape_fault(inner: &str) -> Option<(usize, EscapeFault)> {
 pub(crate) fn push_quoted(json: &mut String, text: &str) {
     json.push('"');
     let mut from = 0;
-    for at in scan::places(text.as_bytes(), scan::needing_escape) {
+    for at in scan::places(text.as_bytes(), &const { ByteClass::of(b"\"\\").with_range(0, 0x1f) }) {
         json.push_str(text.get(from..at).unwrap_or_default());
         from = at + 1;
         match text.as_bytes().get(at) {
