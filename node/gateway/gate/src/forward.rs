@@ -101,7 +101,7 @@ pub(crate) async fn forward(
     let began = gateway.clock.moment();
     let after_us = began.micros_since(call.received());
     gateway.metrics.admitted(grant.server, after_us);
-    let mut exchange = Exchange::new(gateway, grant, &call).await;
+    let mut exchange = Exchange::under(admitted.policy.clone(), gateway, grant, &call);
     exchange.is_of_call = true;
     // A response is inspected as received, and gets its position and commitment afterwards.
     match &admitted.inspector {

@@ -4,12 +4,13 @@
 //! any of its characters written as a JSON escape (at any depth of quoting) or percent-encoded.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::{fmt, io};
 
 use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
 use http::{HeaderValue, Response};
+use parking_lot::Mutex;
 use serde_json::Value;
 use url::Url;
 use wide::u8x32;
@@ -39,6 +40,7 @@ type Needle = Zeroizing<Vec<u8>>;
 
 /// The values to remove.
 pub struct SecretMask {
+    values: Vec<SecretValue>,
     /// Sorted by first byte, and then longest first, so that no value is removed only in part.
     needles: Vec<Needle>,
     /// Whether a match can begin with this byte.
@@ -46,6 +48,33 @@ pub struct SecretMask {
     /// The first two bytes of each value, each repeated to fill a block. `None` if there are too
     /// many values to compare with each block.
     prefixes: Option<Vec<[u8x32; 2]>>,
+}
+
+/// The mask of a server's newest request. Concurrent requests with the same credentials share it.
+/// It lives only as long as they do, so no credential outlasts its removal here.
+#[derive(Debug, Default)]
+pub struct SharedMask(Mutex<Weak<SecretMask>>);
+
+impl SharedMask {
+    /// As [`SecretMask::of`].
+    pub(crate) fn of(&self, values: &[SecretValue]) -> Option<Arc<SecretMask>> {
+        if values.is_empty() {
+            return None;
+        }
+        let newest = self.0.lock().upgrade();
+        if let Some(mask) = newest
+            && mask
+                .values
+                .iter()
+                .map(SecretValue::as_bytes)
+                .eq(values.iter().map(SecretValue::as_bytes))
+        {
+            return Some(mask);
+        }
+        let mask = SecretMask::of(values)?;
+        *self.0.lock() = Arc::downgrade(&mask);
+        Some(mask)
+    }
 }
 
 /// How the beginning of a text compares with a value.
@@ -76,7 +105,7 @@ impl SecretMask {
         let prefixes = needles.iter().filter_map(|needle| needle.first_chunk());
         let prefixes = prefixes.map(|prefix: &[u8; 2]| prefix.map(u8x32::splat));
         let prefixes = (needles.len() <= PREFIXES_MAX).then(|| prefixes.collect());
-        Some(Arc::new(Self { needles, begins, prefixes }))
+        Some(Arc::new(Self { values: values.to_vec(), needles, begins, prefixes }))
     }
 
     /// Removes the values from a complete message.
@@ -417,6 +446,19 @@ mod tests {
                 assert_eq!(in_chunks(value, &text, size), wanted, "{echo} by {size}");
             }
         }
+    }
+
+    #[test]
+    fn a_mask_is_shared_only_for_the_same_values_and_only_while_it_is_used() {
+        let shared = SharedMask::default();
+        let of = |value: &str| {
+            let value = SecretValue::parse(value.as_bytes(), &Reference::Stored("key".into()));
+            shared.of(&[value.unwrap()]).unwrap()
+        };
+        let first = of("token-0123");
+        assert!(Arc::ptr_eq(&first, &of("token-0123")));
+        assert_eq!(of("token-4567").message("token-4567".into()), MARKED);
+        assert!(shared.0.lock().upgrade().is_none());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tollbook_commands::command::{GrantId, Handle, ServerId, Transport, Upstream}
 
 use crate::broker::Broker;
 use crate::headers::{add_fixed, passable};
-use crate::mask::SecretMask;
+use crate::mask::{SecretMask, SharedMask};
 use crate::secret::{
     FixedHeader, HeaderError, Reference, SecretError, SecretValue, Secrets, SentCredentials,
     Template,
@@ -37,6 +37,7 @@ pub enum Route {
         target: Target,
         /// The configured headers, which are sent with every request.
         fixed: Vec<FixedHeader>,
+        mask: SharedMask,
     },
     /// Over an HTTP+SSE stream that this node holds open.
     Events(Events),
@@ -132,7 +133,9 @@ impl Route {
                         return Err(RouteError::SignedEvents);
                     }
                     Transport::Events => Self::Events(Events { target, fixed, passed }),
-                    Transport::Streamable => Self::Http { target, fixed },
+                    Transport::Streamable => {
+                        Self::Http { target, fixed, mask: SharedMask::default() }
+                    }
                 })
             }
             Upstream::Stdio { .. } | Upstream::Sandboxed { .. } | Upstream::Hooks => {
@@ -282,7 +285,7 @@ impl Servers {
         carried: &mut SentCredentials,
     ) -> Result<InFlightRequest, NotSent> {
         let kept = match route {
-            Route::Http { target, fixed } => {
+            Route::Http { target, fixed, mask } => {
                 let secrets = (&self.secrets, &holder.grant);
                 // A client's own `Authorization` never gets here: this is an OAuth token.
                 let token = outgoing.headers.get(AUTHORIZATION).cloned();
@@ -291,7 +294,7 @@ impl Servers {
                 let target = target.map_err(NotSent::Secret)?;
                 let added = add_fixed(&mut outgoing.headers, fixed, secrets, carried, &mut used);
                 added.await.map_err(NotSent::Secret)?;
-                let mask = SecretMask::of(&used);
+                let mask = mask.of(&used);
                 let sent = self.pool.send(&target, outgoing, send_by).await?;
                 return Ok(InFlightRequest::Connection(sent, mask));
             }

@@ -112,6 +112,10 @@ impl BatchDecision {
         self.policy.as_ref().map(own_digest)
     }
 
+    pub(crate) const fn stack(&self) -> Option<&PolicyStack> {
+        self.policy.as_ref()
+    }
+
     /// What else the calls were evaluated under. `None` for a central policy without guardrails.
     pub(crate) fn applied_stack(&self, calls: &[&Call]) -> Option<Box<AppliedStack>> {
         let stack =

@@ -106,6 +106,16 @@ impl<'a> Exchange<'a> {
     pub(super) async fn new(gateway: &'a Arc<Gateway>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
         let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+        Self::under(policy, gateway, grant, call)
+    }
+
+    /// Like [`Self::new`], for a call whose policies are already resolved.
+    pub(super) fn under(
+        policy: Option<PolicyStack>,
+        gateway: &'a Arc<Gateway>,
+        grant: &'a Grant,
+        call: &Call,
+    ) -> Self {
         let client = if call.kind() == CallKind::Listen || call.session().is_some() {
             HeaderValue::try_from(&*call.client()).ok()
         } else {
@@ -136,7 +146,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// The policy that was active when the exchange began.
+    /// The policy that admitted the call, or else that was active when the exchange began.
     pub(super) fn policy(&self) -> Option<&PolicyStack> {
         self.policy.as_ref()
     }

@@ -21,6 +21,7 @@ use tollbook_audit::execution::OutcomeCause;
 use tollbook_base::clock::{Clock, Moment};
 use tollbook_base::timeout::timeout;
 use tollbook_mcp::inspect::{ResponseClass, RpcResponse, TaskState};
+use tollbook_policy::PolicyStack;
 use tollbook_raft::Replica;
 use tollbook_state::command::Ciphertext;
 use tollbook_state::command::{
@@ -59,6 +60,8 @@ pub(crate) struct Admitted {
     position: Option<Position>,
     /// Inspects the server's messages.
     pub(crate) inspector: Option<Arc<Inspector>>,
+    /// The policies that allowed the call.
+    pub(crate) policy: Option<PolicyStack>,
     receipt: Option<Arc<ReceiptDraft>>,
     /// The task that the request is about, and whether it fetches the task's result.
     task: Option<(Handle, bool)>,
@@ -267,6 +270,7 @@ impl Ledger {
         call: (AdmittedCall, &Call),
         committer: Option<Committer>,
         inspector: Option<Arc<Inspector>>,
+        policy: Option<PolicyStack>,
         send_by: Moment,
     ) -> Admitted {
         let (admitted, of) = call;
@@ -277,6 +281,7 @@ impl Ledger {
             task: of.task().map(|task| (task, of.method() == "tasks/result")),
             tool: of.tool().map(|tool| SmolStr::new(tool.name)),
             inspector,
+            policy,
             call,
             send_by,
             committer,
@@ -296,6 +301,7 @@ impl Ledger {
     ) -> Result<Reserved, AdmissionError> {
         let (grant, calls, mut decided) = prepared.into_parts();
         let kept = decided.take_kept();
+        let policy = decided.stack().cloned();
         let messages = decided.take_unrecorded_messages();
         let mut inspectors = std::mem::take(&mut decided.inspectors).into_iter();
         let mut committers = Vec::with_capacity(calls.len());
@@ -337,7 +343,8 @@ impl Ledger {
             Ok(CommandResult::Admitted(admitted)) => {
                 let admitted = admitted.into_iter().zip(calls.iter().copied()).zip(committers);
                 let admitted = admitted.map(|(call, committer)| {
-                    self.admitted(call, committer, inspectors.next().flatten(), admit_by)
+                    let inspector = inspectors.next().flatten();
+                    self.admitted(call, committer, inspector, policy.clone(), admit_by)
                 });
                 return Ok(Reserved::Admitted(admitted.collect()));
             }

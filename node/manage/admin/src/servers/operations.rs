@@ -118,7 +118,7 @@ pub(crate) fn find<'b>(state: &'b State, text: &str) -> Result<&'b Server, Admin
 
 /// The server's address, if the gateway can use upstream OAuth with this server.
 pub(crate) fn oauth_target(route: Route) -> Result<Target, AdminApiError> {
-    let Route::Http { target, fixed } = route else {
+    let Route::Http { target, fixed, .. } = route else {
         return Err(AdminApiError::OAuthServer);
     };
     let has_key = !target.references().is_empty()
