@@ -1,6 +1,6 @@
 //! Finds the last whole frame of a segment, with the scanner that the verifier uses.
 
-use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameView, next_frame};
+use tollbook_audit::frame::{FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES, next_frame};
 
 use crate::engine::SegmentTail;
 use crate::error::EngineError;
@@ -25,7 +25,7 @@ pub(crate) fn end_of(
         let chunk = read(end.offset, SCAN_CHUNK_BYTES)?;
         let mut rest = chunk.as_slice();
         while let Ok(Some(frame)) = next_frame(rest) {
-            end.last = Some(tail(segment, &frame));
+            end.last = Some(tail(segment, &frame.header, frame.hash));
             rest = rest.get(frame.bytes.len()..).unwrap_or_default();
         }
         let walked = chunk.len() - rest.len();
@@ -58,18 +58,21 @@ pub(crate) fn frame_over(
     Ok(frame.map(|frame| frame.header.frame_no))
 }
 
-/// Parses `bytes` if they are exactly one complete frame.
-pub(crate) fn whole_frame(segment: u64, bytes: &[u8]) -> Option<SegmentTail> {
-    let frame = next_frame(bytes).ok()??;
-    (frame.bytes.len() == bytes.len()).then(|| tail(segment, &frame))
+/// Describes `bytes` if they have the length of exactly one frame. Their hash is not checked,
+/// because the state machine has just computed it.
+pub(crate) fn new_frame(segment: u64, bytes: &[u8]) -> Option<SegmentTail> {
+    let header = FrameHeader::parse(bytes).ok()??;
+    let (hashed, hash) = bytes.split_last_chunk()?;
+    let is_whole = hashed.len() == HEADER_BYTES + header.body_len as usize;
+    is_whole.then(|| tail(segment, &header, *hash))
 }
 
-fn tail(segment: u64, frame: &FrameView<'_>) -> SegmentTail {
+fn tail(segment: u64, header: &FrameHeader, hash: [u8; 32]) -> SegmentTail {
     SegmentTail {
         segment,
-        frame_no: frame.header.frame_no,
-        next_record: frame.header.first_index.saturating_add(u64::from(frame.header.count)),
-        hash: frame.hash,
+        frame_no: header.frame_no,
+        next_record: header.first_index.saturating_add(u64::from(header.count)),
+        hash,
     }
 }
 

@@ -468,7 +468,7 @@ impl<F: Files> Segments<F> {
         let newest = self.newest.filter(|newest| newest.segment == frame.segment);
         let end = newest.map_or(0, |newest| newest.end);
         self.expect_next(frame, end)?;
-        let tail = scan::whole_frame(frame.segment, frame.bytes)
+        let tail = scan::new_frame(frame.segment, frame.bytes)
             .filter(|tail| tail.frame_no == frame.frame_no && newest.is_some())
             .ok_or_else(|| self.gap(frame))?;
         self.cut_torn()?;

@@ -371,10 +371,9 @@ fn a_frame_out_of_turn_is_refused<M: Machine>(machine: &M) {
         let refused = engine.append_frame(frames.get(skipped)).unwrap_err();
         assert!(matches!(refused, EngineError::FrameGap { last: Some(0), .. }));
     }
-    let mut damaged = frames.get(1).bytes.to_vec();
-    damaged[200] ^= 1;
-    let damaged = tollbook_storage::SegmentFrame { bytes: &damaged, ..frames.get(1) };
-    assert!(matches!(engine.append_frame(damaged), Err(EngineError::FrameGap { .. })));
+    let cut = frames.get(1).bytes[..200].to_vec();
+    let cut = tollbook_storage::SegmentFrame { bytes: &cut, ..frames.get(1) };
+    assert!(matches!(engine.append_frame(cut), Err(EngineError::FrameGap { .. })));
     engine.append_frame(frames.get(1)).unwrap();
 }
 
