@@ -31,7 +31,7 @@ DATA_PORT, ADMIN_PORT, PEER_PORT = 17300, 17301, 17302
 
 def start_node(stack: ExitStack, binary: str, work: Path, number: int, host: str) -> Process:
     folder = work / f"n{number}"
-    first = ["--dir", work / "n1"]
+    first = ["--dir", str(work / "n1")]
     listeners = ["--listen", f"{host}:{DATA_PORT}", "--admin", f"{host}:{ADMIN_PORT}", "--peer", f"{host}:{PEER_PORT}"]
     if number == 1:
         run(binary, "init", *first, *listeners, "--origin", "earlier.example")
@@ -75,7 +75,8 @@ def main(binary: str, out: str, number: str) -> None:
 
         def create_grant(name: str) -> dict[str, str]:
             words = ["grant", "create", name, "--server", "bank", "--policy", "payments", "--owner", "anna"]
-            return json.loads(tollbook(*words, "--expires", "3650d", "--output", "json"))
+            grant: dict[str, str] = json.loads(tollbook(*words, "--expires", "3650d", "--output", "json"))
+            return grant
 
         (work / "policy.json").write_text(json.dumps(POLICY))
         tollbook("server", "add", "bank", "--url", server.url)
