@@ -279,8 +279,17 @@ impl Node {
         server: &str,
         policy: &str,
     ) -> Result<GrantAccess, HarnessError> {
-        let create = ["grant", "create", label, "--server", server, "--policy"];
-        let made = self.command(&[&create[..], &[policy, "--output", "json"]].concat())?;
+        self.create_grant(label, &["--server", server, "--policy", policy])
+    }
+
+    /// Creates a grant with these flags of `grant create`.
+    pub(crate) fn create_grant(
+        &self,
+        label: &str,
+        flags: &[&str],
+    ) -> Result<GrantAccess, HarnessError> {
+        let made =
+            self.command(&[&["grant", "create", label, "--output", "json"], flags].concat())?;
         let made: Value = serde_json::from_str(&made).unwrap_or_default();
         let text = |key: &str| made.get(key).and_then(Value::as_str).unwrap_or_default();
         let token = text("token").to_owned();

@@ -38,7 +38,7 @@ pub(super) fn write(node: &Node, calls: &Calls) -> Result<GrantAccess, HarnessEr
     apply(node)?;
     let token = node.command(&["role", "add", "bob", "--role", "approver"])?;
     nodes::scratch(&node.dir.with_file_name("bob.token"), &token)?;
-    let holder = node.grant("asks", "asks")?;
+    let holder = node.create_grant("asks", &["--server=witness", "--policy=asks", "--user=ann"])?;
     let mut caller = calls.at(&node.data);
     match [caller.call(&holder), caller.call(&holder)] {
         [CallAnswer::Done, CallAnswer::Denied] => Ok(holder),
