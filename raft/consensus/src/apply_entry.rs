@@ -51,8 +51,8 @@ impl DecodedEntry {
 }
 
 impl<E: Engine> EntryApplier<E> {
-    /// `mark` is stored with the entry's rows, if it writes any. Returns the entry's effects, and the
-    /// number of bytes that were added to the audit log and its payloads.
+    /// `mark` is stored with the entry's rows, if it writes any. Returns the entry's effects, and
+    /// the number of bytes that were added to the audit log and its payloads.
     pub(crate) fn apply(
         &self,
         entry: &LogEntry,

@@ -32,6 +32,7 @@ mod guardrail;
 mod input_conditions;
 mod input_selection;
 mod inputs;
+mod instructions;
 pub mod json;
 mod known;
 mod layout;

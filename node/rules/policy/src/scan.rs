@@ -4,7 +4,7 @@
 use fearless_simd::prelude::*;
 use fearless_simd::{dispatch, u8x16, u8x64};
 
-use crate::json::InstructionSet;
+use crate::instructions::InstructionSet;
 
 /// The end of the loop over a block's matches is mispredicted, so larger blocks are faster.
 pub(crate) const BLOCK_BYTES: usize = 64;

@@ -47,7 +47,7 @@ use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::outage_check::{note_unauthorized, note_unsent};
 use crate::pinned_content::PinnedContent;
-use crate::sessions::in_flight::{InFlightEntry, StopReason};
+use crate::sessions::in_flight::{InFlightEntry, StopCause};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::ResumableCall;
 use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
@@ -249,17 +249,17 @@ impl<'a> Exchange<'a> {
     /// Returns once the request must stop for one of these reasons. A lock counts only if it
     /// matches the request, and the server is then asked to cancel it. The caller must drop the
     /// connection, which is how the modern era cancels.
-    pub(super) async fn stopped(&self, wanted: &[StopReason]) -> Ending {
+    pub(super) async fn stopped(&self, wanted: &[StopCause]) -> Ending {
         loop {
             match self.in_flight.signal.wait(wanted).await {
-                StopReason::Cancelled => return Ending::Cancelled,
-                StopReason::Cut => return Ending::Cut,
-                StopReason::Lock if self.is_locked() => {
+                StopCause::Cancelled => return Ending::Cancelled,
+                StopCause::Cut => return Ending::Cut,
+                StopCause::Lock if self.is_locked() => {
                     self.cancel_at_server();
                     return Ending::Locked;
                 }
-                StopReason::Lock => {}
-                StopReason::Moved => return Ending::Resumable,
+                StopCause::Lock => {}
+                StopCause::Moved => return Ending::Resumable,
             }
         }
     }
@@ -299,7 +299,7 @@ impl<'a> Exchange<'a> {
         let outgoing = Outgoing { method, headers, body };
         // Pinned here, because `select!` would move it.
         let exchange = pin!(self.round_trip(outgoing, send_by));
-        let reasons = &[StopReason::Cancelled, StopReason::Lock, StopReason::Cut];
+        let reasons = &[StopCause::Cancelled, StopCause::Lock, StopCause::Cut];
         tokio::select! {
             biased;
             came = exchange => came,
@@ -557,6 +557,6 @@ pub(super) fn call_off(gateway: &Arc<Gateway>, grant: &Grant, session: Option<&S
     gateway.tasks.spawn(async move {
         let moment = tokio::time::sleep(CANCEL_WAIT);
         cut.run_until_cancelled(moment).await.unwrap_or_default();
-        signal.raise(StopReason::Cancelled);
+        signal.raise(StopCause::Cancelled);
     });
 }

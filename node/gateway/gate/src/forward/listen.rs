@@ -28,7 +28,7 @@ use crate::commitments::ReplyEvidence;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::record::ledger::{CallOutcome, IssuedHandles};
-use crate::sessions::in_flight::StopReason;
+use crate::sessions::in_flight::StopCause;
 use crate::sessions::resumable::{LateAnswerUse, ResumableCall};
 use crate::stream_access::{self, AccountWatch};
 use crate::wakeups::{Sleeper, Trigger};
@@ -124,7 +124,7 @@ async fn follow(
             next = body.frame() => next,
             () = answer.gone() => return,
             () = gateway.health.stopping.cancelled() => return,
-            _ = exchange.stopped(&[StopReason::Moved]) => return,
+            _ = exchange.stopped(&[StopCause::Moved]) => return,
             () = sleeper.sleep() => {
                 let mut triggers = stream_access::triggers(gateway, exchange.grant);
                 if exchange.is_locked() {

@@ -20,7 +20,7 @@ use super::tasks;
 use crate::answer::reply::{Reply, ResponseSender};
 use crate::answer::upstream_error::UpstreamFailure;
 use crate::commitments::ReplyEvidence;
-use crate::sessions::in_flight::StopReason;
+use crate::sessions::in_flight::StopCause;
 
 /// The notification by which a server reports progress.
 const PROGRESS: &str = "notifications/progress";
@@ -150,7 +150,7 @@ async fn follow_to_end(
                     let passed = tokio::time::timeout(until.left(now), answer.chunk(raw));
                     let passed = tokio::select! {
                         passed = passed => passed.is_ok(),
-                        ending = exchange.stopped(&[StopReason::Lock, StopReason::Moved]) => {
+                        ending = exchange.stopped(&[StopCause::Lock, StopCause::Moved]) => {
                             // The response may be among the events that were already read.
                             if !matches!(ending, Ending::Resumable) {
                                 return Err(ending);
@@ -271,7 +271,7 @@ async fn next(
     until: Moment,
 ) -> Result<Option<Bytes>, Ending> {
     let gateway = exchange.gateway;
-    let reasons = &[StopReason::Lock, StopReason::Cancelled, StopReason::Cut, StopReason::Moved];
+    let reasons = &[StopCause::Lock, StopCause::Cancelled, StopCause::Cut, StopCause::Moved];
     loop {
         let head_due = answer.held_head_due().filter(|due| *due < until);
         let frame = tokio::select! {

@@ -1,5 +1,5 @@
 //! The requests that wait for an upstream server. A lock, a cancellation, a resumed stream and the
-//! node's shutdown all stop a request in the same way: through its one [`StopSignal`].
+//! node's shutdown all stop a request in the same way: through its one [`RequestStop`].
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,7 +17,7 @@ use crate::sessions::pending::RequestKey;
 
 /// Why a request may have to stop waiting for its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StopReason {
+pub(crate) enum StopCause {
     /// The client has sent a cancellation, and the server's grace period is over.
     Cancelled,
     /// The node is stopping, and the drain period has ended.
@@ -28,7 +28,7 @@ pub(crate) enum StopReason {
     Moved,
 }
 
-impl StopReason {
+impl StopCause {
     const fn bit(self) -> u8 {
         1 << self as u8
     }
@@ -36,7 +36,7 @@ impl StopReason {
 
 /// Tells one request to stop. Only one task at a time may wait for it.
 #[derive(Debug, Default)]
-pub(crate) struct StopSignal {
+pub(crate) struct RequestStop {
     /// The bit of each reason that was raised.
     reasons: AtomicU8,
     waker: AtomicWaker,
@@ -45,15 +45,15 @@ pub(crate) struct StopSignal {
     has_cancellation: AtomicBool,
 }
 
-impl StopSignal {
-    pub(crate) fn raise(&self, reason: StopReason) {
+impl RequestStop {
+    pub(crate) fn raise(&self, reason: StopCause) {
         self.reasons.fetch_or(reason.bit(), Ordering::AcqRel);
         self.waker.wake();
     }
 
-    /// Returns the first of these reasons that is raised. [`StopReason::Lock`] is reported once for
+    /// Returns the first of these reasons that is raised. [`StopCause::Lock`] is reported once for
     /// each time that it is raised, and the other reasons last.
-    pub(crate) async fn wait(&self, wanted: &[StopReason]) -> StopReason {
+    pub(crate) async fn wait(&self, wanted: &[StopCause]) -> StopCause {
         let _waiting = RegisteredWaker(&self.waker);
         poll_fn(|context| {
             // Register first, so that no reason falls between the check and the sleep.
@@ -62,7 +62,7 @@ impl StopSignal {
             let Some(reason) = wanted.iter().find(|reason| raised & reason.bit() != 0) else {
                 return Poll::Pending;
             };
-            if *reason == StopReason::Lock {
+            if *reason == StopCause::Lock {
                 self.reasons.fetch_and(!reason.bit(), Ordering::AcqRel);
             }
             Poll::Ready(*reason)
@@ -87,7 +87,7 @@ pub(crate) struct InFlightCalls(Mutex<SignalTable>);
 #[derive(Debug, Default)]
 struct SignalTable {
     /// By grant, and then oldest first.
-    signals: BTreeMap<(GrantId, u64), Arc<StopSignal>>,
+    signals: BTreeMap<(GrantId, u64), Arc<RequestStop>>,
     next: u64,
     is_cut: bool,
 }
@@ -97,7 +97,7 @@ struct SignalTable {
 pub(crate) struct InFlightEntry<'t> {
     table: &'t InFlightCalls,
     place: (GrantId, u64),
-    pub(crate) signal: Arc<StopSignal>,
+    pub(crate) signal: Arc<RequestStop>,
 }
 
 impl Drop for InFlightEntry<'_> {
@@ -109,19 +109,19 @@ impl Drop for InFlightEntry<'_> {
 impl InFlightCalls {
     /// Register a request before checking its locks, so that no new lock falls in between.
     pub(crate) fn register(&self, grant: GrantId, key: Option<RequestKey>) -> InFlightEntry<'_> {
-        let signal = Arc::new(StopSignal { key, ..StopSignal::default() });
+        let signal = Arc::new(RequestStop { key, ..RequestStop::default() });
         let mut table = self.0.lock();
         let place = (grant, table.next);
         table.next = table.next.wrapping_add(1);
         table.signals.insert(place, Arc::clone(&signal));
         if table.is_cut {
-            signal.raise(StopReason::Cut);
+            signal.raise(StopCause::Cut);
         }
         InFlightEntry { table: self, place, signal }
     }
 
     /// The newest request with this key, unless its client has already cancelled it.
-    pub(crate) fn cancellable(&self, key: &RequestKey) -> Option<Arc<StopSignal>> {
+    pub(crate) fn cancellable(&self, key: &RequestKey) -> Option<Arc<RequestStop>> {
         let table = self.0.lock();
         let of_grant = table.signals.range((key.grant, 0)..=(key.grant, u64::MAX));
         let (_, signal) = of_grant.rev().find(|(_, signal)| signal.key.as_ref() == Some(key))?;
@@ -132,7 +132,7 @@ impl InFlightCalls {
     }
 
     /// Like [`Self::cancellable`], and notes that the client has cancelled the request.
-    pub(crate) fn take_cancellable(&self, key: &RequestKey) -> Option<Arc<StopSignal>> {
+    pub(crate) fn take_cancellable(&self, key: &RequestKey) -> Option<Arc<RequestStop>> {
         let signal = self.cancellable(key)?;
         signal.has_cancellation.store(true, Ordering::Relaxed);
         Some(signal)
@@ -141,17 +141,17 @@ impl InFlightCalls {
     /// Stops all requests, and those that are registered later.
     pub(crate) fn cut(&self) {
         self.0.lock().is_cut = true;
-        self.raise_all(StopReason::Cut);
+        self.raise_all(StopCause::Cut);
     }
 
     /// Tells all requests of each change of the locks, for as long as the node runs.
     pub(crate) async fn report_locks(self: Arc<Self>, mut changes: watch::Receiver<()>) {
         while changes.changed().await.is_ok() {
-            self.raise_all(StopReason::Lock);
+            self.raise_all(StopCause::Lock);
         }
     }
 
-    fn raise_all(&self, reason: StopReason) {
+    fn raise_all(&self, reason: StopCause) {
         // Waking can take a system call, for which no call should wait.
         let signals = Vec::from_iter(self.0.lock().signals.values().cloned());
         for signal in signals {
@@ -167,14 +167,14 @@ mod tests {
     use super::*;
 
     const GRANT: GrantId = GrantId(*b"abcdefghijkl");
-    const ALL: &[StopReason] =
-        &[StopReason::Cancelled, StopReason::Cut, StopReason::Lock, StopReason::Moved];
+    const ALL: &[StopCause] =
+        &[StopCause::Cancelled, StopCause::Cut, StopCause::Lock, StopCause::Moved];
 
     fn key(id: &str) -> RequestKey {
         RequestKey { grant: GRANT, session: [7; 16], id: id.into() }
     }
 
-    fn reason_of(entry: &InFlightEntry<'_>) -> Option<StopReason> {
+    fn reason_of(entry: &InFlightEntry<'_>) -> Option<StopCause> {
         entry.signal.wait(ALL).now_or_never()
     }
 
@@ -183,8 +183,8 @@ mod tests {
         let calls = InFlightCalls::default();
         let first = calls.register(GRANT, Some(key("1")));
         let second = calls.register(GRANT, Some(key("2")));
-        calls.take_cancellable(&key("1")).expect("it is in flight").raise(StopReason::Cancelled);
-        assert_eq!(reason_of(&first), Some(StopReason::Cancelled));
+        calls.take_cancellable(&key("1")).expect("it is in flight").raise(StopCause::Cancelled);
+        assert_eq!(reason_of(&first), Some(StopCause::Cancelled));
         assert_eq!(reason_of(&second), None);
         assert!(calls.take_cancellable(&key("1")).is_none());
         assert!(calls.cancellable(&RequestKey { session: [8; 16], ..key("2") }).is_none());
@@ -198,8 +198,8 @@ mod tests {
         let earlier = calls.register(GRANT, None);
         calls.cut();
         for entry in [earlier, calls.register(GRANT, None)] {
-            assert_eq!(reason_of(&entry), Some(StopReason::Cut));
-            assert_eq!(entry.signal.wait(&[StopReason::Moved]).now_or_never(), None);
+            assert_eq!(reason_of(&entry), Some(StopCause::Cut));
+            assert_eq!(entry.signal.wait(&[StopCause::Moved]).now_or_never(), None);
         }
     }
 
@@ -211,7 +211,7 @@ mod tests {
         let entry = calls.register(GRANT, None);
         for _ in 0..2 {
             changes.send_replace(());
-            assert_eq!(entry.signal.wait(ALL).await, StopReason::Lock);
+            assert_eq!(entry.signal.wait(ALL).await, StopCause::Lock);
             assert_eq!(reason_of(&entry), None);
         }
     }

@@ -17,7 +17,7 @@ use tollbook_state::command::{CallId, GrantId, Status};
 use crate::answer::position::Position;
 use crate::commitments::Committer;
 use crate::inspect::Inspector;
-use crate::sessions::in_flight::{StopReason, StopSignal};
+use crate::sessions::in_flight::{RequestStop, StopCause};
 use crate::sessions::pending::{RecentRequests, RequestKey};
 use crate::sessions::session::Session;
 
@@ -48,7 +48,7 @@ pub(crate) struct ResumableCall {
     settled: Notify,
     /// Stops the exchange that currently reads the call's stream. A client has one stream at a
     /// time, and many servers reject a second one.
-    follower: Mutex<Arc<StopSignal>>,
+    follower: Mutex<Arc<RequestStop>>,
 }
 
 /// The state of a call's outcome in the audit log.
@@ -119,7 +119,7 @@ impl ResumableCall {
         committer: Option<Committer>,
         position: Option<Position>,
         inspector: Option<Arc<Inspector>>,
-        follower: Arc<StopSignal>,
+        follower: Arc<RequestStop>,
     ) -> Self {
         Self {
             call,
@@ -170,9 +170,9 @@ impl ResumableCall {
     }
 
     /// Takes over the call's stream, and waits until the previous reader's outcome is recorded.
-    pub(crate) async fn take_over(&self, follower: Arc<StopSignal>, within: Duration) {
+    pub(crate) async fn take_over(&self, follower: Arc<RequestStop>, within: Duration) {
         let previous = std::mem::replace(&mut *self.follower.lock(), follower);
-        previous.raise(StopReason::Moved);
+        previous.raise(StopCause::Moved);
         // This future notices `settle` from its creation on, so create it before the check.
         let settled = self.settled.notified();
         if *self.standing.lock() == RecordedEnd::Open {

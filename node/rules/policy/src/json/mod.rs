@@ -6,7 +6,6 @@
 mod build;
 mod byte_classes;
 mod fast;
-mod instructions;
 mod parse;
 mod profile;
 mod repair;
@@ -21,7 +20,6 @@ use alloc::vec::Vec;
 
 pub use self::build::{BuildError, BuildErrorKind, Builder};
 pub use self::fast::{TapeBuffers, read};
-pub use self::instructions::InstructionSet;
 pub use self::parse::{
     Expected, ParseError, ParseErrorKind, parse, parse_any_numbers, parse_syntax,
 };
@@ -31,6 +29,7 @@ pub use self::skim::SkimmedField;
 pub use self::text::JsonText;
 pub use self::unescape::Unescaped;
 pub use self::value::{Elements, Entries, Kind, Value, ValuePlace};
+pub use crate::instructions::InstructionSet;
 
 pub(crate) use self::profile::visit_faults;
 pub(crate) use self::unescape::push_quoted;

@@ -7,7 +7,7 @@ use core::str::Chars;
 use fearless_simd::prelude::*;
 use fearless_simd::{dispatch, u8x64};
 
-use super::instructions::InstructionSet;
+use crate::instructions::InstructionSet;
 use crate::scan::{self, BLOCK_BYTES, ByteClass};
 
 /// A block, the second byte of an escape at its end, and a block after that escape.
