@@ -39,7 +39,7 @@ pub fn reference_in(record: &[u8]) -> Option<PayloadRef> {
     }
     let mut end = record.len();
     loop {
-        end = memchr::memrchr(b'{', record.get(..end)?)?;
+        end = record.get(..end)?.iter().rposition(|byte| *byte == b'{')?;
         let (before, object) = record.split_at_checked(end)?;
         if before.ends_with(b",\"payload\":") {
             return parse_reference(object);

@@ -118,7 +118,7 @@ fn next_beginning(file: &File, from: u64) -> io::Result<Option<(u64, FrameHeader
         let at = from + (step * WINDOW_BYTES) as u64;
         let read = file.read_at(&mut window, at)?;
         let bytes = window.get(..read).unwrap_or_default();
-        let found = memchr::memmem::find(bytes, &PREAMBLE);
+        let found = bytes.windows(PREAMBLE.len()).position(|eight| eight == PREAMBLE);
         if let Some(offset) = found {
             let at = at + offset as u64;
             return Ok(header_at(file, at)?.map(|header| (at, header)));
