@@ -131,6 +131,24 @@ fn a_shadow_is_recorded_by_every_node_without_a_further_commit_and_is_never_enfo
 }
 
 #[test]
+fn a_shadow_decides_by_the_last_of_many_deferred_rules() {
+    let fixture = ClusterFixture::of(1, "");
+    fixture.server("s", &[json!([tool("a", "")])]);
+    let agent = fixture.agent("s", &json!({}));
+    let over = |path: &str, bound: u32| json!([{"path": path, "op": "gt", "value": bound}]);
+    let never = (0..40).map(|n| json!({"conditions": over("seen.private", 1_000_000 + n)}));
+    let last = json!({"conditions": over("args.n", 0), "ask": "1h"});
+    let rules = Vec::from_iter(never.chain([last]));
+    let tools = json!({"a": {"labels": ["private"], "deny_if": rules}});
+    let file = fixture.file("draft.json", &json!({"version": "1", "tools": tools}));
+    fixture.run(&format!("policy apply s {file} --shadow"), 0);
+    assert_has(&agent.call("a", &json!({"n": 1})), "ran");
+    let intent = fixture.last("intent");
+    assert_eq!(intent["shadow"], "ask");
+    assert_eq!(intent["shadow_rule"], "/tools/a/deny_if/args.n-gt");
+}
+
+#[test]
 fn a_shadow_does_not_undo_a_later_change_of_the_active_policy() {
     let fixture = ClusterFixture::of(1, "");
     fixture.server("s", &[json!([tool("a", "")])]);

@@ -7,10 +7,6 @@ use tollbook_state::command::{PolicyDigest, ShadowRule, ShadowRuling};
 use super::inputs::InputSources;
 use crate::call::Call;
 
-/// The most deferred rules that one intent carries for a call. Within each policy of the stack,
-/// the rules that deny come before those that ask.
-const RULES_MAX: usize = 16;
-
 /// `shadow` is the stack `active` with a shadow policy in one layer.
 pub(super) fn evaluate(
     (shadow, replaced): &(PolicyStack, StackLayer),
@@ -82,6 +78,6 @@ fn open_rules(
     // whose values are all known, because it cannot match.
     let may_match =
         |rule: &&Deferred| rule.limit.is_none() && !rule.values.as_deref().is_some_and(is_known);
-    let deferred = permit.deferred().iter().filter(may_match).take(RULES_MAX);
+    let deferred = permit.deferred().iter().filter(may_match);
     deferred.map(open).chain(unreadable.map(denial)).collect()
 }
