@@ -142,6 +142,32 @@ fn an_import_that_leaves_a_secret_behind_is_no_success() {
 }
 
 #[test]
+fn a_server_on_another_port_of_the_gateways_machine_is_not_behind_the_gateway() {
+    let node = Node::start();
+    let home = Home::new();
+    assert!(home.import(&node, &["--yes", "--user", "ann"]).status.success());
+    let local = r#""local": {"url": "http://127.0.0.1:9/mcp"}, "issues""#;
+    let imported = fs::read_to_string(home.file()).unwrap();
+    fs::write(home.file(), imported.replacen("\"issues\"", local, 1)).unwrap();
+    let listed = text(&home.import(&node, &[]).stdout);
+    assert_eq!(listed.matches("behind_gate").count(), 1, "{listed}");
+    assert!(listed.contains("this_machine"), "{listed}");
+
+    let bypasses = |entry: &str, gateway: &str| {
+        let servers = format!(r#"{{"mcpServers": {{"a": {{"url": "{entry}/mcp/a/"}}}}}}"#);
+        fs::write(home.file(), servers).unwrap();
+        let mut check = tollbook();
+        check.args(["client", "check", "--gateway", gateway]).arg(home.file());
+        text(&check.output().unwrap().stdout).contains("bypass")
+    };
+    assert!(bypasses("https://gw.example:8000", "https://gw.example"));
+    assert!(bypasses("http://gw.example", "https://gw.example"));
+    assert!(!bypasses("https://gw.example", "https://gw.example"));
+    assert!(!bypasses("https://gw.example:443", "https://gw.example"));
+    assert!(!bypasses("https://gw.example:8000", "gw.example"));
+}
+
+#[test]
 fn a_secret_in_a_clients_own_backup_is_named_until_the_backup_is_deleted() {
     let (node, home) = (Node::start(), Home::new());
     let backup = home.folder.path().join(".claude/backups/.claude.json.backup.1798372392414");

@@ -76,7 +76,13 @@ impl<'a> EntryUrl<'a> {
 
     /// Whether it points to one of these hosts. A host with a port matches only that port.
     pub(crate) fn is_one_of(&self, hosts: &[&str]) -> bool {
-        let names = [self.host, self.host_and_port];
+        let default_port = match &*self.scheme.to_ascii_lowercase() {
+            "http" | "ws" => 80,
+            _ => 443,
+        };
+        // This equals no host if the URL has a port of its own.
+        let with_default_port = format!("{}:{default_port}", self.host_and_port);
+        let names = [self.host, self.host_and_port, &with_default_port];
         let is = |host: &&str| names.iter().any(|name| name.eq_ignore_ascii_case(host));
         hosts.iter().any(is)
     }

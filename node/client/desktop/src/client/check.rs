@@ -79,12 +79,12 @@ struct ClientCheckRow {
     message: String,
 }
 
-/// The host, with its port if one is given.
+/// The host, with its port if one is given. A URL always gives one, if only by its scheme.
 fn host(text: &str) -> Result<String, &'static str> {
-    let url =
-        Url::parse(&if text.contains("://") { text.to_owned() } else { format!("https://{text}") })
-            .ok();
-    let found = url.as_ref().and_then(|url| Some((url.host_str()?, url.port())));
+    let is_url = text.contains("://");
+    let url = Url::parse(&if is_url { text.to_owned() } else { format!("https://{text}") }).ok();
+    let port = if is_url { Url::port_or_known_default } else { Url::port };
+    let found = url.as_ref().and_then(|url| Some((url.host_str()?, port(url))));
     let (host, port) = found.ok_or("expected a URL or a host, such as `gateway.example.com`")?;
     Ok(port
         .map_or_else(|| host.trim_matches(['[', ']']).to_owned(), |port| format!("{host}:{port}")))

@@ -448,7 +448,10 @@ fn hosts(servers: &[api::Server]) -> Vec<String> {
         .iter()
         .flat_map(|one| one.sign_in.iter().chain([&one.endpoint]))
         .filter_map(|url| Url::parse(url).ok());
-    let mut hosts: Vec<_> = urls.filter_map(|url| Some(url.host_str()?.to_owned())).collect();
+    // Another port of the same machine belongs to another program.
+    let with_port =
+        |url: Url| Some(format!("{}:{}", url.host_str()?, url.port_or_known_default()?));
+    let mut hosts: Vec<_> = urls.filter_map(with_port).collect();
     hosts.sort_unstable();
     hosts.dedup();
     hosts
