@@ -21,7 +21,7 @@ use tollbook_audit::record::{
 use tollbook_audit::report::Strictness;
 use tollbook_audit::trust::single_signer_text;
 use tollbook_audit::verify::Depth;
-use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record};
+use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, PendingRecords, Record};
 use tollbook_bench::chart::{Bar, LONG_LABELS, svg};
 use tollbook_bench::measure::{thread_ns, wall_ns};
 
@@ -114,7 +114,7 @@ impl Log {
             published(&entry, "server_put", SERVER),
             published(&entry, "grant_put", GRANT),
         ];
-        let (mut head, frames) = Head::begin(ORIGIN, &entry, &begun);
+        let (mut head, frames) = Head::begin(ORIGIN, &entry, PendingRecords::of(&begun));
         let mut file = None;
         let mut bytes = write(dir, &mut file, frames)?;
         bytes += sign(dir, &mut file, &key, &mut head, &entry)?;
@@ -127,7 +127,7 @@ impl Log {
             let batch: Vec<Vec<u8>> = batch.collect();
             gs += RECORDS_EACH;
             let began = thread_ns();
-            let frames = head.append(&entry, &batch);
+            let frames = head.append(&entry, PendingRecords::of(&batch));
             sealing += thread_ns() - began;
             bytes += write(dir, &mut file, frames)?;
         }

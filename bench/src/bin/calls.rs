@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use tollbook_audit::layout::{SEGMENTS, segment_name};
 use tollbook_audit::read::RecordView;
-use tollbook_audit::{Frame, FrameOrigin, Head, Micros};
+use tollbook_audit::{Frame, FrameOrigin, Head, Micros, PendingRecords};
 use tollbook_bench::measure::wall_ns;
 use tollbook_evidence::calls::{CallFilter, CallLine, CallLog, CallQuery, search};
 
@@ -196,7 +196,8 @@ fn make(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
     let mut entry =
         FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START_US) };
     let genesis = br#"{"v":2,"k":"genesis"}"#.to_vec();
-    let (mut head, frames) = Head::begin("bench.example/tollbook/0", &entry, &[genesis]);
+    let (mut head, frames) =
+        Head::begin("bench.example/tollbook/0", &entry, PendingRecords::of(&[genesis]));
     let mut file = None;
     write(home, &mut file, frames)?;
     for first in (0..=shape.calls / CALLS_EACH).map(|entry| entry * CALLS_EACH) {
@@ -206,7 +207,7 @@ fn make(home: &Path, shape: Shape) -> Result<(), Box<dyn Error>> {
         let beginning = first..shape.calls.min(first + CALLS_EACH);
         let records = ending.chain(beginning.map(|call| shape.intent(call, t)));
         let records: Vec<_> = records.map(String::into_bytes).collect();
-        write(home, &mut file, head.append(&entry, &records))?;
+        write(home, &mut file, head.append(&entry, PendingRecords::of(&records)))?;
     }
     Ok(file.map_or(Ok(()), close)?)
 }

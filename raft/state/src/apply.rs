@@ -23,6 +23,9 @@ use crate::planted::{self, Bug};
 use crate::rows::{AppliedEntry, MarkedRows, Membership};
 use crate::{State, codec, limits};
 
+/// Room for an intent, which is the larger of a call's records.
+const USUAL_RECORD_BYTES: usize = 2048;
+
 /// The content of a Raft entry.
 #[derive(Clone, Debug)]
 pub enum Payload<'a> {
@@ -128,6 +131,7 @@ impl State {
             return;
         }
         let Batch { place, commands } = batch;
+        entry.pending.expect_bytes(commands.len().saturating_mul(USUAL_RECORD_BYTES));
         let results = commands
             .into_iter()
             .map(|command| {

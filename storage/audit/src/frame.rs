@@ -223,6 +223,95 @@ fn check_lengths(body: &[u8], count: u32) -> Result<(), FrameError> {
     Ok(())
 }
 
+/// A frame that has its records, and room for its header.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenFrame {
+    bytes: Vec<u8>,
+    count: u32,
+}
+
+impl OpenFrame {
+    fn with_room(body_bytes: usize) -> Self {
+        let mut bytes = Vec::with_capacity(HEADER_BYTES + body_bytes + HASH_BYTES);
+        bytes.resize(HEADER_BYTES, 0);
+        Self { bytes, count: 0 }
+    }
+
+    fn body(&self) -> &[u8] {
+        self.bytes.split_at(HEADER_BYTES).1
+    }
+
+    pub(crate) fn records(&self) -> FrameRecords<'_> {
+        FrameRecords { rest: self.body() }
+    }
+}
+
+/// The records of one entry. Each is encoded straight into the frame that will hold it.
+#[derive(Clone, Debug, Default)]
+pub struct PendingRecords {
+    pub(crate) frames: Vec<OpenFrame>,
+    expected_bytes: usize,
+    count: u64,
+    bytes: usize,
+}
+
+impl PendingRecords {
+    /// Copies records that are encoded already.
+    #[must_use]
+    pub fn of(records: &[Vec<u8>]) -> Self {
+        let mut pending = Self::default();
+        for record in records {
+            pending.push(|bytes| bytes.extend_from_slice(record));
+        }
+        pending
+    }
+
+    /// Sets about how many bytes the records will have, so that their frames need not grow.
+    pub const fn expect_bytes(&mut self, bytes: usize) {
+        self.expected_bytes = bytes;
+    }
+
+    /// Adds the record that `encode` appends to a buffer.
+    ///
+    /// # Panics
+    /// If the record is empty, or longer than the encoder allows.
+    pub fn push(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
+        let expected = self.expected_bytes.saturating_sub(self.bytes);
+        // The record that overflows a frame is written there first.
+        let room = expected.min(FRAME_BODY_BYTES_MAX + RECORD_BYTES_MAX);
+        let mut open = self.frames.pop().unwrap_or_else(|| OpenFrame::with_room(room));
+        let start = open.bytes.len();
+        open.bytes.extend_from_slice(&[0; 2]);
+        encode(&mut open.bytes);
+        let (prefix, record) = open.bytes.split_at_mut(start).1.split_at_mut(2);
+        assert!(!record.is_empty(), "a record is a JSON object");
+        assert!(record.len() <= RECORD_BYTES_MAX, "the encoder keeps to this");
+        let length = u16::try_from(record.len()).expect("a record is at most 32 KiB");
+        prefix.copy_from_slice(&length.to_be_bytes());
+        self.count += 1;
+        self.bytes += record.len();
+        if open.body().len() > FRAME_BODY_BYTES_MAX {
+            let mut next = OpenFrame::with_room(room);
+            next.bytes.extend(open.bytes.drain(start..));
+            self.frames.push(core::mem::replace(&mut open, next));
+        }
+        open.count += 1;
+        self.frames.push(open);
+    }
+
+    /// The number of records.
+    #[must_use]
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// The size of all records.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 fn frame_hash(header_and_body: &[u8]) -> [u8; 32] {
     *blake3::Hasher::new_derive_key(FRAME_CONTEXT).update(header_and_body).finalize().as_bytes()
 }
@@ -295,20 +384,14 @@ impl FrameHeader {
         out.extend_from_slice(&[0; 16]);
     }
 
-    /// Encodes a frame of these records, and sets `body_len` and `count` from them.
-    pub(crate) fn frame(&mut self, records: &[Vec<u8>]) -> (Vec<u8>, [u8; 32]) {
-        let body_len: usize = records.iter().map(|record| record.len() + 2).sum();
-        assert!(!records.is_empty(), "a frame holds a record");
-        assert!(body_len <= FRAME_BODY_BYTES_MAX, "head::append splits before");
-        self.body_len = u32::try_from(body_len).expect("at most 65,536");
-        self.count = u32::try_from(records.len()).expect("fewer records than bytes");
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + body_len + HASH_BYTES);
-        self.write(&mut bytes);
-        for record in records {
-            let length = u16::try_from(record.len()).expect("a record is at most 32 KiB");
-            bytes.extend_from_slice(&length.to_be_bytes());
-            bytes.extend_from_slice(record);
-        }
+    /// Completes a frame, and sets `body_len` and `count` from its records.
+    pub(crate) fn frame(&mut self, open: OpenFrame) -> (Vec<u8>, [u8; 32]) {
+        self.body_len = u32::try_from(open.body().len()).expect("at most 65,536");
+        self.count = open.count;
+        let mut header = Vec::with_capacity(HEADER_BYTES);
+        self.write(&mut header);
+        let mut bytes = open.bytes;
+        bytes.split_at_mut(HEADER_BYTES).0.copy_from_slice(&header);
         let hash = frame_hash(&bytes);
         bytes.extend_from_slice(&hash);
         (bytes, hash)

@@ -7,11 +7,9 @@ use core::fmt;
 
 use sha2::{Digest, Sha256};
 
-use crate::frame::{Frame, FrameHeader};
+use crate::frame::{Frame, FrameHeader, OpenFrame, PendingRecords};
 use crate::hex;
-use crate::limits::{
-    FRAME_BODY_BYTES_MAX, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SEGMENT_SPAN_US_MAX,
-};
+use crate::limits::{SEGMENT_BYTES_MAX, SEGMENT_SPAN_US_MAX};
 use crate::note::Checkpoint;
 use crate::record::{Common, Micros, Record, RecordVersion, SealRecord};
 use crate::tile::TILE_HEIGHT;
@@ -82,8 +80,9 @@ impl Head {
     /// # Panics
     /// If `records` is empty. The state machine always passes a genesis record.
     #[must_use]
-    pub fn begin(origin: &str, entry: &FrameOrigin, records: &[Vec<u8>]) -> (Self, Vec<Frame>) {
-        let genesis = records.first().expect("the genesis record");
+    pub fn begin(origin: &str, entry: &FrameOrigin, records: PendingRecords) -> (Self, Vec<Frame>) {
+        let genesis = records.frames.first().and_then(|frame| frame.records().next());
+        let genesis = genesis.expect("the genesis record");
         let mut head = Self {
             origin: origin.into(),
             log_id: log_id(origin, genesis),
@@ -103,17 +102,10 @@ impl Head {
     /// again for the same entry when records follow a seal.
     ///
     /// # Panics
-    /// If `entry` is older than the last one, or a record is longer than the encoder allows. The
-    /// replicated clock and Raft's ordering prevent this, whatever an entry contains.
-    pub fn append(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Vec<Frame> {
-        let mut frames = Vec::new();
-        let mut rest = records;
-        while !rest.is_empty() {
-            let (now, later) = rest.split_at(fitting(rest));
-            frames.push(self.frame(entry, now));
-            rest = later;
-        }
-        frames
+    /// If `entry` is older than the last one. The replicated clock and Raft's ordering prevent
+    /// this, whatever an entry contains.
+    pub fn append(&mut self, entry: &FrameOrigin, records: PendingRecords) -> Vec<Frame> {
+        records.frames.into_iter().map(|open| self.frame(entry, open)).collect()
     }
 
     /// Appends a seal, alone in its frame. Returns `None` if no record has followed the last seal,
@@ -142,10 +134,10 @@ impl Head {
             previous: previous.as_deref(),
             beacon,
         });
-        let mut record = Vec::new();
+        let mut record = PendingRecords::default();
         let common = Common { version, call: None, t: entry.wall_us, node: entry.node };
-        seal.encode(&common, &mut record);
-        let frame = self.frame(entry, &[record]);
+        record.push(|bytes| seal.encode(&common, bytes));
+        let frame = self.append(entry, record).pop()?;
         let checkpoint =
             Checkpoint { origin: self.origin.clone(), size: self.size(), root: self.tree.root() };
         self.sealed_size = self.size();
@@ -219,7 +211,7 @@ impl Head {
         &self.last
     }
 
-    fn frame(&mut self, entry: &FrameOrigin, records: &[Vec<u8>]) -> Frame {
+    fn frame(&mut self, entry: &FrameOrigin, open: OpenFrame) -> Frame {
         assert!(entry.wall_us >= self.last.wall_us, "the log's clock never goes back");
         assert!(entry.term >= self.last.term, "terms never go back");
         assert!(entry.log_index >= self.last.log_index, "entries are applied in order");
@@ -237,19 +229,19 @@ impl Head {
             log_id: self.log_id,
             prev_frame_hash: self.chain,
         };
-        let (bytes, hash) = header.frame(records);
+        let mut tile_roots = Vec::new();
+        for leaf in open.records().map(tree::leaf_hash) {
+            let tile = self.size() >> TILE_HEIGHT;
+            let root = self.tree.push_subtree(0, leaf);
+            tile_roots.extend(root.map(|root| (tile, root)));
+        }
+        let (bytes, hash) = header.frame(open);
         let length = u64::try_from(bytes.len()).expect("a frame is short");
         if self.segment_is_over(entry, length) {
             self.segment = Segment { first_index, bytes: 0, since: entry.wall_us };
         }
         let segment_offset = self.segment.bytes;
         self.segment.bytes += length;
-        let mut tile_roots = Vec::new();
-        for leaf in records.iter().map(|record| tree::leaf_hash(record)) {
-            let tile = self.size() >> TILE_HEIGHT;
-            let root = self.tree.push_subtree(0, leaf);
-            tile_roots.extend(root.map(|root| (tile, root)));
-        }
         self.chain = hash;
         self.frame_no += 1;
         self.last = *entry;
@@ -357,22 +349,6 @@ pub fn log_id(origin: &str, genesis: &[u8]) -> [u8; 16] {
     let mut id = [0; 16];
     id.iter_mut().zip(digest).for_each(|(to, from)| *to = from);
     id
-}
-
-/// How many of these records the next frame takes: at least one.
-fn fitting(records: &[Vec<u8>]) -> usize {
-    let mut body_len = 0;
-    let mut count = 0;
-    for record in records {
-        assert!(!record.is_empty(), "a record is a JSON object");
-        assert!(record.len() <= RECORD_BYTES_MAX, "the encoder keeps to this");
-        body_len += record.len() + 2;
-        if body_len > FRAME_BODY_BYTES_MAX {
-            break;
-        }
-        count += 1;
-    }
-    count
 }
 
 struct HeadBytes<'a>(&'a [u8]);

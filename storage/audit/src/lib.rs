@@ -56,7 +56,7 @@ use alloc::vec::Vec;
 
 pub use chunks::text_chunks;
 pub use encode::fits;
-pub use frame::{Frame, FrameError, FrameView, next_frame};
+pub use frame::{Frame, FrameError, FrameView, PendingRecords, next_frame};
 pub use head::{FrameOrigin, Head, SealedCheckpoint};
 pub use record::{Common, Micros, Record};
 #[cfg(feature = "std")]

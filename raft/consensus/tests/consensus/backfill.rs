@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
-use tollbook_audit::{Frame, next_frame};
+use tollbook_audit::{Frame, PendingRecords, next_frame};
 use tollbook_raft::backfill::{Backfill, BackfillProgress, Fetch, FetchError, answer, limits};
 use tollbook_storage::{Crash, Disk, Engine, EngineError, Memory, SegmentFrame};
 
@@ -37,12 +37,13 @@ impl Log {
         let mut picks = Picks(seed);
         let mut entry =
             FrameOrigin { term: 1, log_index: 1, config_epoch: 0, node: 1, wall_us: Micros(1) };
-        let (mut head, first) = Head::begin("test", &entry, &records(&mut picks));
+        let (mut head, first) =
+            Head::begin("test", &entry, PendingRecords::of(&records(&mut picks)));
         let mut frames: Vec<_> = first.into_iter().map(|f| (f, head.clone())).collect();
         for segment in 0..segments {
             for _ in 0..=picks.below(9) {
                 entry.log_index += 1;
-                for frame in head.append(&entry, &records(&mut picks)) {
+                for frame in head.append(&entry, PendingRecords::of(&records(&mut picks))) {
                     frames.push((frame, head.clone()));
                 }
             }
@@ -434,8 +435,9 @@ fn a_head_that_differs_in_the_open_segment_is_refused_and_nothing_replaced() {
         wall_us: Micros(1),
     };
     let log = |second: &[u8]| {
-        let (mut head, mut frames) = Head::begin("test", &entry(1), &[b"genesis".to_vec()]);
-        frames.extend(head.append(&entry(2), &[second.to_vec()]));
+        let (mut head, mut frames) =
+            Head::begin("test", &entry(1), PendingRecords::of(&[b"genesis".to_vec()]));
+        frames.extend(head.append(&entry(2), PendingRecords::of(&[second.to_vec()])));
         Log(frames.into_iter().map(|frame| (frame, head.clone())).collect())
     };
     let (theirs, ours) = (log(b"theirs"), log(b"ours"));

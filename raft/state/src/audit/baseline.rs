@@ -81,8 +81,8 @@ impl State {
 
     pub(crate) fn baseline_continue(&mut self, entry: &mut Entry) -> CommandResult {
         let first = self.next_index(entry);
-        let bytes = entry.pending_bytes();
-        while entry.pending_bytes().saturating_sub(bytes) < limits::BASELINE_BYTES
+        let bytes = entry.pending.bytes();
+        while entry.pending.bytes().saturating_sub(bytes) < limits::BASELINE_BYTES
             && let Some(cursor) = self.log.baseline.as_ref().cloned()
         {
             let next = self.baseline_step(entry, cursor);

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use tollbook_audit::{self as audit, Common, Frame, Head, Record, record};
+use tollbook_audit::{self as audit, Common, Frame, Head, PendingRecords, Record, record};
 
 use super::text;
 use crate::State;
@@ -44,7 +44,7 @@ pub(crate) struct Entry {
     pub(crate) writes_before_seal: Vec<Write>,
     recorded: RecordedKinds,
     /// Records that have no frame yet.
-    pending: Vec<Vec<u8>>,
+    pub(crate) pending: PendingRecords,
     frames: Vec<Frame>,
     pub(crate) payloads: Vec<PayloadWrite>,
     pub(crate) receipts: Option<Receipts>,
@@ -87,7 +87,7 @@ impl Entry {
             disk_writes: Vec::new(),
             writes_before_seal: Vec::new(),
             recorded: RecordedKinds::Nothing,
-            pending: Vec::new(),
+            pending: PendingRecords::default(),
             frames: Vec::new(),
             payloads: Vec::new(),
             receipts: None,
@@ -105,11 +105,6 @@ impl Entry {
     /// Whether the entry has records, and all of them are intents or outcomes.
     pub(crate) const fn records_only_calls(&self) -> bool {
         matches!(self.recorded, RecordedKinds::OnlyCalls) && self.sealed.is_none()
-    }
-
-    /// The size of the records that have no frame yet.
-    pub(crate) fn pending_bytes(&self) -> usize {
-        self.pending.iter().map(Vec::len).sum()
     }
 
     /// Takes the frames, and gives each call's result the hash of the frame that holds its record.
@@ -143,11 +138,7 @@ impl State {
         let is_of_call = matches!(record, Record::Intent(_) | Record::Outcome(_));
         let kind = if is_of_call { RecordedKinds::OnlyCalls } else { RecordedKinds::Others };
         entry.recorded = entry.recorded.max(kind);
-        // Large enough for a usual record, so that it is not moved while it grows.
-        let is_intent = matches!(record, Record::Intent(_));
-        let mut bytes = Vec::with_capacity(if is_intent { 2048 } else { 512 });
-        record.encode(&common, &mut bytes);
-        entry.pending.push(bytes);
+        entry.pending.push(|bytes| record.encode(&common, bytes));
         index
     }
 
@@ -163,24 +154,23 @@ impl State {
 
     /// Index that the next record will have.
     pub(crate) fn next_index(&self, entry: &Entry) -> u64 {
-        let pending = u64::try_from(entry.pending.len()).expect("a length fits 64 bits");
-        self.head.as_ref().map_or(0, Head::size).saturating_add(pending)
+        self.head.as_ref().map_or(0, Head::size).saturating_add(entry.pending.count())
     }
 
     /// Packs the pending records into frames. The very first records also create the audit log's
     /// head.
     pub(crate) fn close_frames(&mut self, entry: &mut Entry) {
         let records = core::mem::take(&mut entry.pending);
-        if records.is_empty() {
+        if records.count() == 0 {
             return;
         }
         let meta = self.frame_meta(entry);
         if let Some(head) = &mut self.head {
-            entry.frames.extend(head.append(&meta, &records));
+            entry.frames.extend(head.append(&meta, records));
             return;
         }
         let origin = self.cluster.genesis().expect("no record is made before the genesis record");
-        let (head, frames) = Head::begin(&origin.origin, &meta, &records);
+        let (head, frames) = Head::begin(&origin.origin, &meta, records);
         self.head = Some(head);
         entry.frames.extend(frames);
     }

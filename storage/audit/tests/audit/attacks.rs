@@ -7,7 +7,7 @@ use tollbook_audit::record::RecordVersion;
 use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::trust::{Trust, cluster_text, single_signer_text};
 use tollbook_audit::verify::{CheckpointHolder, Depth, NoteFile};
-use tollbook_audit::{FrameOrigin, Head, next_frame};
+use tollbook_audit::{FrameOrigin, Head, PendingRecords, next_frame};
 
 use crate::audit_log::{AuditLog, ORIGIN, assert_tampered, key, outcome_of, trust, with_record};
 
@@ -21,7 +21,7 @@ fn retold(audit_log: &AuditLog, edit: impl FnOnce(&mut Vec<Entry>)) -> AuditLog 
         audit_log.frames.iter().map(|frame| entry(&frame.bytes)).collect();
     edit(&mut entries);
     let (first, rest) = entries.split_first().unwrap();
-    let (mut head, frames) = Head::begin(ORIGIN, &first.0, &first.1);
+    let (mut head, frames) = Head::begin(ORIGIN, &first.0, PendingRecords::of(&first.1));
     let mut frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| frame.bytes).collect();
     for (meta, records) in rest {
         if records[0].starts_with(b"{\"v\":1,\"k\":\"seal\"") {
@@ -29,7 +29,7 @@ fn retold(audit_log: &AuditLog, edit: impl FnOnce(&mut Vec<Entry>)) -> AuditLog 
                 head.seal(meta, RecordVersion::One, None).expect("a record since the last seal");
             frames.push(sealed.frame.bytes);
         } else {
-            let appended = head.append(meta, records);
+            let appended = head.append(meta, PendingRecords::of(records));
             frames.extend(appended.into_iter().map(|frame| frame.bytes));
         }
     }

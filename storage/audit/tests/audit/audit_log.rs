@@ -12,7 +12,7 @@ use tollbook_audit::record::{
 use tollbook_audit::report::{Report, Strictness, VerificationResult};
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::{CheckpointHolder, Depth, NoteFile, Verifier, VerifyFailure};
-use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, layout};
+use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, PendingRecords, Record, layout};
 
 use crate::records::SERVER;
 
@@ -58,7 +58,7 @@ impl AuditLog {
             prior: None,
         });
         let record = encode(&meta, None, &genesis);
-        let (head, frames) = Head::begin(origin, &meta, &[record]);
+        let (head, frames) = Head::begin(origin, &meta, PendingRecords::of(&[record]));
         let (segments, notes) = (BTreeMap::new(), BTreeMap::new());
         let mut audit_log = Self {
             head,
@@ -127,7 +127,7 @@ impl AuditLog {
     }
 
     pub(crate) fn raw_entry(&mut self, records: &[Vec<u8>]) {
-        let frames = self.head.append(&self.meta, records);
+        let frames = self.head.append(&self.meta, PendingRecords::of(records));
         self.write(frames);
     }
 

@@ -4,7 +4,7 @@ use tollbook_audit::frame::{FRAME_CONTEXT, FrameError, HEADER_BYTES, next_frame}
 use tollbook_audit::head::{HeadError, log_id};
 use tollbook_audit::limits::{RECORD_BYTES_MAX, SEGMENT_SPAN_US_MAX};
 use tollbook_audit::record::RecordVersion;
-use tollbook_audit::{Head, hex};
+use tollbook_audit::{Head, PendingRecords, hex};
 
 use crate::audit_log::{AuditLog, ORIGIN};
 
@@ -147,7 +147,7 @@ fn a_segment_ends_before_the_frame_that_would_pass_256_mib() {
         near.tick();
         let record =
             audit_log.frames[1].bytes[130..][..usize::try_from(length).unwrap() - 162].to_vec();
-        let frame = near.head.append(&near.meta, &[record]).remove(0);
+        let frame = near.head.append(&near.meta, PendingRecords::of(&[record])).remove(0);
         assert_eq!(frame.bytes.len() as u64, length);
         assert_eq!(frame.segment_offset, offset);
         assert_eq!(frame.segment_first_index, if offset == 0 { 2 } else { 0 });

@@ -9,7 +9,7 @@ use tollbook_audit::record::{
 use tollbook_audit::report::{Strictness, VerificationResult};
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::Depth;
-use tollbook_audit::{FrameOrigin, Micros, Record, hex};
+use tollbook_audit::{FrameOrigin, Micros, PendingRecords, Record, hex};
 
 use crate::audit_log::{
     AuditLog, ORIGIN, START, assert_tampered, call_id, encode, intent, key, outcome_of, trust,
@@ -215,8 +215,11 @@ fn open_calls_held_clocks_and_restores_are_exceptions() {
         prior: Some("old.example\n9\nAA==\n"),
     });
     let mut restored = AuditLog::new();
-    let (head, frames) =
-        tollbook_audit::Head::begin(ORIGIN, &meta, &[encode(&meta, None, &genesis)]);
+    let (head, frames) = tollbook_audit::Head::begin(
+        ORIGIN,
+        &meta,
+        PendingRecords::of(&[encode(&meta, None, &genesis)]),
+    );
     restored.head = head;
     restored.segments = [(0, frames[0].bytes.clone())].into();
     restored.frames = frames;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tollbook_audit::Frame;
+use tollbook_audit::PendingRecords;
 use tollbook_audit::frame::next_frame;
 use tollbook_audit::head::{FrameOrigin, Head};
 use tollbook_audit::record::Micros;
@@ -30,9 +31,12 @@ impl Frames {
             }
         };
         let record = vec![b'x'; bytes];
-        let (mut head, mut frames) = Head::begin("test", &entry(0), std::slice::from_ref(&record));
+        let (mut head, mut frames) =
+            Head::begin("test", &entry(0), PendingRecords::of(std::slice::from_ref(&record)));
         for frame in 1..count {
-            frames.extend(head.append(&entry(frame), std::slice::from_ref(&record)));
+            frames.extend(
+                head.append(&entry(frame), PendingRecords::of(std::slice::from_ref(&record))),
+            );
         }
         Self(frames)
     }

@@ -14,7 +14,7 @@ use tollbook_audit::record::{GenesisRecord, RecordVersion};
 use tollbook_audit::report::VerificationResult;
 use tollbook_audit::trust::{Trust, single_signer_text};
 use tollbook_audit::verify::{Depth, NoteFile, Verifier, VerifyFailure};
-use tollbook_audit::{Common, FrameOrigin, Head, Micros, Record};
+use tollbook_audit::{Common, FrameOrigin, Head, Micros, PendingRecords, Record};
 
 const ORIGIN: &str = "fuzz.example/tollbook/1";
 const ENTRY: FrameOrigin = FrameOrigin {
@@ -116,8 +116,8 @@ fn log_of(records: &[Vec<u8>]) -> Vec<u8> {
         Common { version: RecordVersion::One, call: None, t: ENTRY.wall_us, node: ENTRY.node };
     let mut first = Vec::new();
     genesis.encode(&common, &mut first);
-    let (mut head, mut frames) = Head::begin(ORIGIN, &ENTRY, &[first]);
-    frames.extend(head.append(&ENTRY, records));
+    let (mut head, mut frames) = Head::begin(ORIGIN, &ENTRY, PendingRecords::of(&[first]));
+    frames.extend(head.append(&ENTRY, PendingRecords::of(records)));
     frames.into_iter().flat_map(|frame| frame.bytes).collect()
 }
 

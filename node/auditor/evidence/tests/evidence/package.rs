@@ -17,7 +17,7 @@ use tollbook_audit::note::LogKey;
 use tollbook_audit::read::RecordView;
 use tollbook_audit::record::RecordVersion;
 use tollbook_audit::trust::single_signer_text;
-use tollbook_audit::{Frame, FrameOrigin, Head, Micros, hex};
+use tollbook_audit::{Frame, FrameOrigin, Head, Micros, PendingRecords, hex};
 use tollbook_evidence::calls::PayloadLine;
 use tollbook_evidence::package::{
     PackageError, PayloadReader, PayloadTotals, Recipients, attach_payloads, opens, read_identities,
@@ -91,8 +91,8 @@ impl Site {
             FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(1) };
         let whole = |record: &String| format!(r#"{{"v":2,"k":{record}}}"#).into_bytes();
         let records: Vec<Vec<u8>> = records.iter().map(whole).collect();
-        let (mut head, mut frames) = Head::begin(ORIGIN, &entry, &records[..1]);
-        frames.extend(head.append(&entry, &records[1..]));
+        let (mut head, mut frames) = Head::begin(ORIGIN, &entry, PendingRecords::of(&records[..1]));
+        frames.extend(head.append(&entry, PendingRecords::of(&records[1..])));
         let sealed = head.seal(&entry, RecordVersion::Two, None).unwrap();
         frames.push(sealed.frame);
         fs::create_dir_all(self.path("node/log/seg")).unwrap();

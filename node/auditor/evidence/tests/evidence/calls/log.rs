@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use tollbook_audit::layout::segment_name;
-use tollbook_audit::{Frame, FrameOrigin, Head, Micros};
+use tollbook_audit::{Frame, FrameOrigin, Head, Micros, PendingRecords};
 use tollbook_evidence::calls::{
     CallFilter, CallLine, CallLog, CallQuery, CallRow, CallsError, PayloadLine, PayloadSource,
     SearchEnd, search,
@@ -34,7 +34,7 @@ impl TestLog {
         let entry =
             FrameOrigin { term: 1, log_index: 1, config_epoch: 1, node: 1, wall_us: Micros(START) };
         let genesis = br#"{"v":2,"k":"genesis"}"#.to_vec();
-        let (head, frames) = Head::begin("test/tollbook/1", &entry, &[genesis]);
+        let (head, frames) = Head::begin("test/tollbook/1", &entry, PendingRecords::of(&[genesis]));
         let home = TempDir::new().unwrap();
         let log = Self { home, head, entry };
         fs::create_dir_all(log.dir().join("seg")).unwrap();
@@ -81,7 +81,7 @@ impl TestLog {
         self.entry.log_index += 1;
         let t = self.now();
         let record = format!(r#"{{"v":2,"k":"{kind}","call":"{call}","t":{t},"node":1,{fields}}}"#);
-        let frames = self.head.append(&self.entry, &[record.into_bytes()]);
+        let frames = self.head.append(&self.entry, PendingRecords::of(&[record.into_bytes()]));
         self.write(frames);
     }
 

@@ -19,7 +19,9 @@ use tollbook_audit::record::{
     ReplyInspection, Reservation, TextRecord,
 };
 use tollbook_audit::trust::single_signer_text;
-use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, Record, hex, text_chunks};
+use tollbook_audit::{
+    Common, Frame, FrameOrigin, Head, Micros, PendingRecords, Record, hex, text_chunks,
+};
 use tollbook_evidence::package::{Identities, PackageError, Recipients, attach_payloads};
 use tollbook_evidence::recheck::{LogToTest, PayloadAccess};
 use tollbook_policy::ToolDefinition;
@@ -130,7 +132,8 @@ impl SignedLog {
             software: "test",
             prior,
         });
-        let (head, frames) = Head::begin(origin, &entry, &[encode(&entry, None, &genesis)]);
+        let (head, frames) =
+            Head::begin(origin, &entry, PendingRecords::of(&[encode(&entry, None, &genesis)]));
         let payloads = File::create(dir.join("plaintext")).expect("the folder is writable");
         let mut log = Self {
             dir: dir.to_owned(),
@@ -161,7 +164,9 @@ impl SignedLog {
     /// Ends the current Raft entry.
     pub(crate) fn wait(&mut self, us: u64) {
         if !self.pending.is_empty() {
-            let frames = self.head.append(&self.entry, &std::mem::take(&mut self.pending));
+            let frames = self
+                .head
+                .append(&self.entry, PendingRecords::of(&std::mem::take(&mut self.pending)));
             self.write(frames);
         }
         self.entry.log_index += 1;
