@@ -63,14 +63,21 @@ impl<E: Engine> EntryApplier<E> {
         let index = entry.log_id.index;
         decoded.decode(entry);
         let (effects, versions) = if decoded.is_brief(&self.state) {
-            Self::change_state(&mut self.state.write(), entry, decoded)
+            let mut state = self.state.write();
+            let (effects, versions) = Self::change_state(&mut state, entry, decoded);
+            self.state.note_entry(&effects);
+            (effects, versions)
         } else {
             // Calls share the consensus thread, so one that waited for the lock would stop the
             // heartbeats. Nothing else writes to the state meanwhile.
             let mut copy = self.state.read().clone();
-            let changed = Self::change_state(&mut copy, entry, decoded);
-            std::mem::swap(&mut *self.state.write(), &mut copy);
-            changed
+            let (effects, versions) = Self::change_state(&mut copy, entry, decoded);
+            let mut state = self.state.write();
+            std::mem::swap(&mut *state, &mut copy);
+            self.state.note_entry(&effects);
+            // Freeing the former state can take long.
+            drop(state);
+            (effects, versions)
         };
         self.reach(versions, index)?;
         if let Some(Rejection::Undecodable(CodecError::UnknownVersion { .. })) = effects.rejected {

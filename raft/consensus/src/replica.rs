@@ -78,6 +78,26 @@ impl Replica {
         read_shared_state(&self.state, look)
     }
 
+    /// A number that changes with every entry that [changes the
+    /// configuration](tollbook_state::Effects::changes_configuration), before the entry is
+    /// acknowledged. It takes no lock. Within [`Self::read`], it is that of the state being read.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.state.configuration_changes()
+    }
+
+    /// Likewise for the processes and sessions that serve callers.
+    #[must_use]
+    pub fn holder_generation(&self) -> u64 {
+        self.state.holder_changes()
+    }
+
+    /// The time of the last applied entry. It takes no lock.
+    #[must_use]
+    pub fn applied_time(&self) -> Micros {
+        self.state.time()
+    }
+
     /// The present state, which can be read for any time without delaying a call. A copy takes
     /// microseconds, and holds on to the rows that change while it exists.
     #[must_use]

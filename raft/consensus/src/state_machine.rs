@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use tollbook_state::codec::decode_place;
@@ -31,7 +30,7 @@ use crate::persist_requests::{PendingSeal, PersistRequests};
 use crate::snapshot::{
     Snapshot, SnapshotBuilder, SnapshotContent, StagedSnapshot, StateCopy, is_at,
 };
-use crate::state::{Progress, SharedState};
+use crate::state::{LockedState, Progress, SharedState};
 use crate::stats::StatCounters;
 use crate::stored_state::memory_pages;
 use crate::tile_roots::RecentTileRoots;
@@ -97,7 +96,7 @@ impl<E: Engine> StateMachine<E> {
         if let Some(mark) = &mark {
             outlets.counters.flushed(mark.applied.index);
         }
-        let state = Arc::new(RwLock::new(state));
+        let state = Arc::new(LockedState::new(state));
         let unflushed = Unflushed::default();
         let applier = Arc::new(EntryApplier {
             engine: Arc::clone(&engine),
@@ -308,6 +307,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for StateMachine<E> {
         let old = {
             let mut shared = self.state.write();
             self.installed.fetch_add(1, Ordering::Relaxed);
+            self.state.note_replaced(state.now());
             std::mem::replace(&mut *shared, state)
         };
         // Dropping millions of rows is slow, so do it off this thread.

@@ -20,7 +20,7 @@ use crate::command::{
 };
 use crate::effects::{ApprovalFailure, Bound, CommandResult, Effects, Receipts, Rejection};
 use crate::planted::{self, Bug};
-use crate::rows::{AppliedEntry, MarkedRows, Membership};
+use crate::rows::{AppliedEntry, MarkedRows, Membership, Row};
 use crate::{State, codec, limits};
 
 /// Room for an intent, which is the larger of a call's records.
@@ -393,7 +393,11 @@ impl State {
         for row in entry.dirty.iter() {
             row.add_topics(self, &mut entry.changed);
         }
+        let changes_configuration =
+            entry.has_admin_record || !entry.dirty.iter().all(Row::is_of_usage);
         Effects {
+            changes_configuration,
+            changes_holders: entry.dirty.iter().any(|row| matches!(row, Row::Holder(_))),
             t: entry.t,
             writes,
             frames,

@@ -38,6 +38,11 @@ pub struct Effects {
     /// A checkpoint that may be signed once the entry is durable.
     pub sealed: Option<TreeHead>,
     pub changed: Changed,
+    /// False if the entry has changed only what calls use up or leave behind, such as counters and
+    /// marks. Whatever was derived from the other rows is then still valid.
+    pub changes_configuration: bool,
+    /// Whether the entry has changed the process or session that serves some caller.
+    pub changes_holders: bool,
 }
 
 /// Bytes to write to a payload file.

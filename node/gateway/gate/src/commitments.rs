@@ -14,14 +14,15 @@ use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_
 use tollbook_mcp::{Message, ToolCall};
 use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
+use tollbook_state::StoredDayKey;
 use tollbook_state::command::{
-    CallId, CaptureLevel, Captured, Ciphertext, GrantId, NotCaptured, PlaintextArgument,
-    RELEASE_2_0, TeamCapture,
+    CallId, CaptureLevel, Captured, Ciphertext, NotCaptured, PlaintextArgument, RELEASE_2_0,
+    TeamCapture,
 };
-use tollbook_state::{State, StoredDayKey};
 
 use crate::answer::refusal::Refusal;
 use crate::day_keys;
+use crate::grants::{CallSettings, Grant};
 use crate::known::ValueKeys;
 use crate::payload::{PayloadCipher, PayloadSecret, PayloadSecrets};
 
@@ -157,24 +158,21 @@ impl Committers {
     /// missing.
     pub(crate) async fn of_call(
         &self,
-        grant: GrantId,
+        grant: &Grant,
         call: CallId,
         wanted: &WantedEvidence,
         within: Duration,
     ) -> Result<Option<Committer>, Refusal> {
         let day = day_of(&call);
-        let found = self.replica.read(|state| {
-            let plan = self.plan(state, grant, wanted);
-            let commits = wanted.commits || plan.level > CaptureLevel::None;
-            commits.then(|| {
-                (plan, state.day_keys.get(&grant, day), state.credentials.payload_generation())
-            })
-        });
-        let Some((mut plan, mut stored, generation)) = found else {
+        let settings = grant.settings(&self.replica);
+        let mut plan = self.plan(&settings, wanted);
+        if !wanted.commits && plan.level == CaptureLevel::None {
             return Ok(None);
-        };
+        }
+        let mut stored = grant.day_key(&self.replica, day);
+        let grant = grant.id;
         // Get the secret first, so that a new day key can be encrypted with it.
-        let secret = self.secret(plan, generation, within).await;
+        let secret = self.secret(plan, settings.payload_generation, within).await;
         if stored.is_none_or(|stored| stored == StoredDayKey::OnDisk) {
             let key = tokio::time::timeout(within, day_keys::obtain(&self.replica, grant, day));
             stored = Box::pin(key).await.map_err(|_late| Refusal::PastAdmit)??;
@@ -201,7 +199,7 @@ impl Committers {
     /// ciphertext, whatever the capture setting is. An erased day has no key, and so no such text.
     pub(crate) async fn encrypt_text(
         &self,
-        ids: (GrantId, CallId),
+        ids: (&Grant, CallId),
         path: &str,
         text: &str,
         within: Duration,
@@ -217,12 +215,12 @@ impl Committers {
         }))
     }
 
-    fn plan(&self, state: &State, grant: GrantId, wanted: &WantedEvidence) -> CapturePlan {
-        let setting = state.capture();
+    fn plan(&self, settings: &CallSettings, wanted: &WantedEvidence) -> CapturePlan {
+        let setting = settings.capture;
         let mut rule = wanted.rule;
         let allowed = match setting.level {
             CaptureLevel::None => TeamCapture::Any,
-            CaptureLevel::Arguments | CaptureLevel::All => state.allowed_capture_under(&grant),
+            CaptureLevel::Arguments | CaptureLevel::All => settings.allowed_capture,
         };
         rule.omits &= allowed > TeamCapture::Cluster;
 
@@ -246,7 +244,8 @@ impl Committers {
         CapturePlan {
             level: if is_for_replay { CaptureLevel::Arguments } else { level },
             limit_bytes: setting.limit_under(self.request_bytes),
-            is_required: rule.required || (state.version() >= RELEASE_2_0 && !is_for_replay),
+            is_required: rule.required
+                || (settings.cluster_version >= RELEASE_2_0 && !is_for_replay),
             is_required_by_policy: rule.required,
             is_for_replay,
             allowed,

@@ -26,7 +26,7 @@ use crate::checks::CheckClient;
 use crate::commitments::Committers;
 use crate::decide::approvals::{Approvals, Sealer};
 use crate::decide::policies::Policies;
-use crate::grants::Grant;
+use crate::grants::{Grant, GrantCache};
 use crate::health::Health;
 use crate::ingress::IngressSettings;
 use crate::known::ValueKeys;
@@ -64,6 +64,7 @@ pub struct Gateway {
     pub members: Members,
     /// Whether this node accepts calls.
     pub health: Arc<Health>,
+    pub(crate) grants: GrantCache,
     /// Compiled policies.
     pub(crate) policies: Policies,
     /// Reserves quota, records calls and counts rejected requests.
@@ -241,6 +242,7 @@ impl Gateway {
                 sso_url,
             ),
 
+            grants: GrantCache::new(replica.clone()),
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
             places: CallSlots::new(&limits, deadlines, call_threads),

@@ -59,6 +59,8 @@ pub struct Health {
     sealed: AtomicBool,
     /// The leader's last reported applied index. 0 if this node leads, or has no report.
     leader_applied: AtomicU64,
+    /// The last generation of the configuration in which this node was found to be a voter.
+    votes_in_generation: AtomicU64,
     list_failures: Mutex<BTreeMap<ServerId, ListProblem>>,
     /// The accepted tools that each server's last whole list did not have.
     withdrawn_tools: Mutex<BTreeMap<ServerId, BTreeSet<String>>>,
@@ -94,6 +96,7 @@ impl Health {
             policy_broken: AtomicBool::new(false),
             sealed: AtomicBool::new(false),
             leader_applied: AtomicU64::new(0),
+            votes_in_generation: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -150,7 +153,14 @@ impl Health {
 
     /// Fails if this node is not a voter, because its state may then be out of date.
     pub(crate) fn check_vote(&self) -> Result<(), Refusal> {
-        if self.part() == MembershipRole::Voter { Ok(()) } else { Err(Refusal::NoQuorum) }
+        let generation = self.replica.generation();
+        if self.votes_in_generation.load(Ordering::Relaxed) != generation {
+            if self.part() != MembershipRole::Voter {
+                return Err(Refusal::NoQuorum);
+            }
+            self.votes_in_generation.store(generation, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Sets whether an active policy does not compile on this node.

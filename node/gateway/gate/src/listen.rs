@@ -315,8 +315,7 @@ async fn answer(
         let names = gateway.door.names();
         let page = cors::origin(request.headers(), &names);
         let received = gateway.clock.moment();
-        let named =
-            |name: &str| gateway.replica.read(|state| Some(state.servers.by_name(name)?.id));
+        let named = |name: &str| gateway.grants.server_named(name);
         (page, Inbound::accept(request, path, source, received, &names, named))
     };
     let mut response = match accepted {

@@ -26,7 +26,8 @@ pub(crate) fn is_locked(
 
 impl Grant {
     pub(crate) fn has_locked_call(&self, replica: &Replica, calls: &[&Call]) -> bool {
-        replica.read(|state| state.locks.any())
+        self.settings(replica).may_be_locked
+            && replica.read(|state| state.locks.any())
             && calls
                 .iter()
                 .any(|call| self.is_locked(replica, self.locked_tool(replica, call).as_deref()))
@@ -54,6 +55,9 @@ impl Grant {
 
     /// Whether a lock stops this grant's requests, or its calls of `tool`.
     pub(crate) fn is_locked(&self, replica: &Replica, tool: Option<&str>) -> bool {
+        if !self.settings(replica).may_be_locked {
+            return false;
+        }
         // The gateway's own requests borrow the ID of a grant for its OAuth token.
         is_locked(replica, self.server, (!self.is_own()).then_some(&self.id), tool)
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_util::task::TaskTracker;
 
@@ -15,10 +16,13 @@ use crate::gateway::Gateway;
 use crate::record::refusals;
 use crate::{aggregate, grants, outage_check, tool_poll};
 
+const OUTDATED_GRANTS_FREED_EVERY: Duration = Duration::from_secs(1);
+
 /// Spawns all background tasks.
 pub fn begin(gateway: &Arc<Gateway>, background: &TaskTracker) {
     background.spawn(compile_policies(Arc::clone(gateway)));
     background.spawn(count_refusals(Arc::clone(gateway)));
+    background.spawn(forget_outdated_grants(Arc::clone(gateway)));
     background.spawn(check_outages(Arc::clone(gateway)));
     background.spawn(end_stdio(Arc::clone(gateway)));
     background.spawn(remove_stdio_folders(Arc::clone(gateway)));
@@ -53,6 +57,12 @@ async fn count_refusals(gateway: Arc<Gateway>) {
         }
         gateway.ledger.flush_refusals().await;
         gateway.record_connections(Some(gateway.clock.moment())).await;
+    }
+}
+
+async fn forget_outdated_grants(gateway: Arc<Gateway>) {
+    while !gateway.health.stops_within(OUTDATED_GRANTS_FREED_EVERY).await {
+        gateway.grants.forget_outdated();
     }
 }
 

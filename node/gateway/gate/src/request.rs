@@ -125,7 +125,7 @@ async fn authenticate(
         let client = client_tokens::verify(&gateway.replica, key, inbound, token);
         verified = Some(client.map_err(Refusal::Unauthenticated)?);
     }
-    let grant = grants::authenticate(&gateway.replica, inbound, verified)?;
+    let grant = grants::authenticate(&gateway.grants, inbound, verified)?;
     if let Ok(Some(proof)) = inbound.proof {
         Box::pin(gateway.ledger.use_proof(&grant, proof)).await?;
     }

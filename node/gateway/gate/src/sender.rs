@@ -36,7 +36,7 @@ pub struct VerifiedProof {
 }
 
 /// The sender of one request.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RequestSender {
     /// `None` if a trusted proxy sent an address that cannot be parsed.
     pub(crate) address: Option<IpAddr>,
@@ -44,7 +44,7 @@ pub(crate) struct RequestSender {
     keys: Option<Arc<ProvenKeys>>,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProvenKeys {
     certificate: Option<ClientCertificate>,
     dpop_key: Option<String>,

@@ -1,11 +1,12 @@
 //! The route to each upstream server, parsed once per revision of its definition.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use http::Response;
 use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Response};
 use parking_lot::Mutex;
 
 use tollbook_base::clock::Moment;
@@ -43,6 +44,25 @@ pub enum Route {
     Events(Events),
     /// As a stdio server on this node.
     Stdio(StdioServer),
+}
+
+/// What one grant's requests to an HTTP server carry.
+#[derive(Debug)]
+pub struct FilledRoute {
+    /// Set if credentials change the route's own target.
+    target: Option<Target>,
+    headers: HeaderMap,
+    carried: SentCredentials,
+    mask: Option<Arc<SecretMask>>,
+}
+
+/// Whose request is sent.
+#[derive(Clone, Copy, Debug)]
+pub struct RouteUser<'a> {
+    pub owner: ProcessOwner,
+    /// Where the route is remembered with this grant's stored credentials. The caller must stop
+    /// passing it as soon as a credential or the server changes.
+    pub filled: Option<&'a OnceLock<FilledRoute>>,
 }
 
 /// A request whose first byte has been sent, over any transport.
@@ -184,6 +204,13 @@ impl Route {
         values.flat_map(Template::references).chain(in_address)
     }
 
+    /// Whether its secrets change only with the replicated state. A file can change at any time,
+    /// and an exchanged token or a certificate expires.
+    fn has_only_stored_secrets(&self) -> bool {
+        let is_stored = |it: &Reference| matches!(it, Reference::Stored(_) | Reference::Own(_));
+        self.certificate().is_none() && self.sent_references().all(is_stored)
+    }
+
     /// The audiences for which calls need an exchanged token of their user.
     pub fn audiences(&self) -> impl Iterator<Item = &str> {
         let exchanged = self.references().filter(|one| matches!(one, Reference::Exchange(_)));
@@ -272,31 +299,43 @@ impl Servers {
         Ok(route)
     }
 
-    /// Sends a request for `holder`. Nothing is sent if the first byte cannot go out before
+    /// Sends a request for `user`. Nothing is sent if the first byte cannot go out before
     /// `send_by`. `context` is called only for a per-session server.
     /// The stored credentials that are sent are added to `carried`.
     pub async fn send<F: Future<Output = SessionRequest>>(
         &self,
         route: &Route,
-        holder: ProcessOwner,
+        user: RouteUser<'_>,
         context: impl FnOnce() -> F,
         mut outgoing: Outgoing,
         send_by: Moment,
         carried: &mut SentCredentials,
     ) -> Result<InFlightRequest, NotSent> {
+        let holder = user.owner;
         let kept = match route {
             Route::Http { target, fixed, mask } => {
-                let secrets = (&self.secrets, &holder.grant);
                 // A client's own `Authorization` never gets here: this is an OAuth token.
                 let token = outgoing.headers.get(AUTHORIZATION).cloned();
-                let mut used = Vec::from_iter(token.map(SecretValue::Line));
-                let target = target.filled(&self.secrets, &holder.grant, carried, &mut used);
-                let target = target.map_err(NotSent::Secret)?;
-                let added = add_fixed(&mut outgoing.headers, fixed, secrets, carried, &mut used);
-                added.await.map_err(NotSent::Secret)?;
-                let mask = mask.of(&used);
-                let sent = self.pool.send(&target, outgoing, send_by).await?;
-                return Ok(InFlightRequest::Connection(sent, mask));
+                let remembered = if token.is_none() { user.filled } else { None };
+                let fresh;
+                let filled = if let Some(filled) = remembered.and_then(OnceLock::get) {
+                    filled
+                } else {
+                    let filled = Box::pin(self.fill(target, fixed, mask, &holder.grant, token));
+                    fresh = filled.await.map_err(NotSent::Secret)?;
+                    match remembered {
+                        Some(cell) if route.has_only_stored_secrets() => cell.get_or_init(|| fresh),
+                        Some(_) | None => &fresh,
+                    }
+                };
+                // These replace any that the client has sent.
+                for (name, value) in &filled.headers {
+                    outgoing.headers.insert(name, value.clone());
+                }
+                carried.extend_from_slice(&filled.carried);
+                let target = filled.target.as_ref().unwrap_or(target);
+                let sent = self.pool.send(target, outgoing, send_by).await?;
+                return Ok(InFlightRequest::Connection(sent, filled.mask.clone()));
             }
             Route::Events(events) => Backend::Events(events),
             Route::Stdio(stdio) => Backend::Stdio(stdio),
@@ -310,6 +349,25 @@ impl Servers {
             Handled::Answered(response) => InFlightRequest::Answered(response),
             Handled::Sent(sent) => InFlightRequest::Stdio(sent),
         })
+    }
+
+    async fn fill(
+        &self,
+        target: &Target,
+        fixed: &[FixedHeader],
+        mask: &SharedMask,
+        grant: &GrantId,
+        token: Option<HeaderValue>,
+    ) -> Result<FilledRoute, SecretError> {
+        let mut carried = Vec::new();
+        let mut used = Vec::from_iter(token.map(SecretValue::Line));
+        let target = match target.filled(&self.secrets, grant, &mut carried, &mut used)? {
+            Cow::Owned(filled) => Some(filled),
+            Cow::Borrowed(_) => None,
+        };
+        let mut headers = HeaderMap::new();
+        add_fixed(&mut headers, fixed, (&self.secrets, grant), &mut carried, &mut used).await?;
+        Ok(FilledRoute { target, headers, carried, mask: mask.of(&used) })
     }
 
     /// Checks that all stored credentials for a grant's calls exist. Called before anything is

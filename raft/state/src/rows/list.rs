@@ -161,6 +161,23 @@ const DIGEST_ORDER: &[TableName] = {
 };
 
 impl Row {
+    /// Whether ordinary calls and checkpoints change such rows. The gateway keeps what it has
+    /// resolved for a grant until a row of any other table changes.
+    pub(crate) const fn is_of_usage(&self) -> bool {
+        matches!(self, Self::Meta(()) | Self::Seen(_) | Self::Written(()) | Self::Proof(_))
+            || matches!(
+                self.kind(),
+                RowKind::Call
+                    | RowKind::Counter
+                    | RowKind::Denials
+                    | RowKind::KnownValue
+                    | RowKind::LogProgress
+                    | RowKind::Mark
+                    | RowKind::Request
+                    | RowKind::Sums
+            )
+    }
+
     /// Every row in memory, in the order of the state's digest.
     pub(crate) fn all(state: &State) -> impl Iterator<Item = Self> {
         let later = TableName::ALL.iter().filter(|table| !DIGEST_ORDER.contains(table));

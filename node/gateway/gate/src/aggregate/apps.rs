@@ -46,9 +46,8 @@ pub(super) fn called_by_page(
     prefixed: Option<&(GrantPart, &str)>,
 ) -> Result<Option<GrantPart>, Refusal> {
     let replica = &client.gateway.replica;
-    let is_listed = prefixed.is_some_and(|(part, tool)| {
-        replica.read(|state| state.tools.get(part.grant.server, tool).is_some())
-    });
+    let is_listed =
+        prefixed.is_some_and(|(part, tool)| part.grant.pin(replica, tool).is_in_inventory);
     if is_listed && !client.capabilities().has_apps() {
         return Ok(None);
     }

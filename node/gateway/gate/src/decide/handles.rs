@@ -31,7 +31,7 @@ impl Policies {
                 handles.iter().all(is_theirs)
             })
         };
-        if all_theirs() {
+        if handles.is_empty() || all_theirs() {
             return Ok(());
         }
         // Another node may have recorded the handle a moment ago.

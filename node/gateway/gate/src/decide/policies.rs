@@ -228,7 +228,9 @@ impl Policies {
         }
         let active_policy = self.active_policy(grant).await?;
         let policy = active_policy.as_ref();
-        let shadow = match policy.and_then(|active| Some((active, self.shadow_of(grant)?))) {
+        let settings = grant.settings(&self.replica);
+        let shadow = if settings.has_shadows { self.shadow_of(grant) } else { None };
+        let shadow = match policy.zip(shadow) {
             Some((active, (layer, shadow))) => {
                 let shadow = match shadow {
                     Ok(compiled) => Some(compiled),
@@ -238,7 +240,7 @@ impl Policies {
             }
             None => None,
         };
-        let edition = ConditionEdition::of_cluster_version(self.replica.read(State::version));
+        let edition = ConditionEdition::of_cluster_version(settings.cluster_version);
         let caller = InputSources { replica: &self.replica, broker: &self.broker, grant, edition };
         let shadowed = |call: &Call, pin: Pin<'_>| {
             let is_known = |test: &_| self.keys.knows_all(&grant.id, test);
@@ -264,13 +266,7 @@ impl Policies {
                     let both = [rules, shadow.as_ref().map(|(stack, _)| stack)];
                     let needs_schema = both.iter().flatten().any(|it| it.needs_schema(&tool.name));
 
-                    let pinned = self.tools.pinned(
-                        &self.replica,
-                        grant.server,
-                        grant.id,
-                        &tool.name,
-                        needs_schema,
-                    );
+                    let pinned = self.tools.pinned(&self.replica, grant, &tool.name, needs_schema);
                     let pinned = pinned.await?;
                     let [active, of_shadow] = both
                         .map(|it| it.map(|it| estimate(it, tool, calls.len())).unwrap_or_default());
@@ -388,10 +384,18 @@ impl Policies {
         &self,
         grant: &Grant,
     ) -> Result<Option<PolicyStack>, Refusal> {
-        match &grant.policy {
-            Some(name) => self.stack(grant.server, name).await,
-            None => Ok(None),
+        let resolved = grant.resolved(&self.replica);
+        if let Some(stack) = resolved.as_ref().and_then(|it| it.policy.get()) {
+            return Ok(stack.clone());
         }
+        let stack = match &grant.policy {
+            Some(name) => Box::pin(self.stack(grant.server, name)).await?,
+            None => None,
+        };
+        if let Some(resolved) = resolved {
+            resolved.policy.get_or_init(|| stack.clone());
+        }
+        Ok(stack)
     }
 
     /// Like [`Self::active_policy`], for the policy of this name on this server.
@@ -441,7 +445,6 @@ impl Policies {
         grant: &Grant,
     ) -> Option<(StackLayer, Result<Arc<Policy>, UncompiledPolicy>)> {
         self.replica.read(|state| {
-            state.shadows.iter().next()?;
             let (layer, shadow) =
                 state.shadows.evaluated_for(&state.stack(grant.server, grant.policy.as_deref()))?;
             let compiled = self.compiled(&shadow.digest);

@@ -9,9 +9,9 @@ use tollbook_mcp::ParamHeaders;
 use tollbook_policy::{Pin, Schema, ToolDefinition};
 use tollbook_raft::Replica;
 use tollbook_state::ToolState;
-use tollbook_state::command::{GrantId, ServerId};
 
 use crate::answer::refusal::Refusal;
+use crate::grants::Grant;
 
 /// The cache size for compiled definitions. When it is exceeded, the whole cache is cleared.
 const COMPILED_BYTES_MAX: usize = 256 << 20;
@@ -78,27 +78,27 @@ impl CompiledTool {
 }
 
 impl CompiledTools {
-    /// A tool's current pinning state. Admission checks it again when the Raft entry is applied.
+    /// A tool's current pinning state, with its compiled definition if the call needs that.
     pub(crate) async fn pinned(
         &self,
         replica: &Replica,
-        server: ServerId,
-        grant: GrantId,
+        grant: &Grant,
         tool: &str,
         needs_schema: bool,
     ) -> Result<PinnedTool, Refusal> {
-        let (mut pinned, missing) = replica.read(|state| {
-            let (state, accepted) = state.pin_for(server, tool, &grant);
-            let needed = accepted.filter(|accepted| needs_schema || accepted.has_headers);
-            let compiled = needed.and_then(|accepted| self.find(&accepted.hash));
-            let missing = if compiled.is_none() {
-                needed.and_then(|accepted| accepted.text.clone())
-            } else {
-                None
-            };
-            (PinnedTool { state, hash: accepted.map(|accepted| accepted.hash), compiled }, missing)
+        let pin = grant.pin(replica, tool);
+        let needed = if needs_schema || pin.has_headers { pin.hash } else { None };
+        let compiled = needed.and_then(|hash| self.find(&hash));
+        if needed.is_none() || compiled.is_some() {
+            return Ok(PinnedTool { state: pin.state, hash: pin.hash, compiled });
+        }
+        // The text and its hash must come from the same state.
+        let (mut pinned, text) = replica.read(|state| {
+            let (state, accepted) = state.pin_for(grant.server, tool, &grant.id);
+            let hash = accepted.map(|accepted| accepted.hash);
+            (PinnedTool { state, hash, compiled: None }, accepted.and_then(|it| it.text.clone()))
         });
-        if let Some((text, hash)) = missing.zip(pinned.hash) {
+        if let Some((text, hash)) = text.zip(pinned.hash) {
             pinned.compiled = Some(Box::pin(self.compile(hash, text)).await?);
         }
         Ok(pinned)

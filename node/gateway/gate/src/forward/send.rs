@@ -11,7 +11,7 @@ use tollbook_policy::{MethodDecision, PolicyStack};
 use tollbook_state::command::{CallId, Handle};
 use tollbook_state::{GATEWAY_ACTOR, State};
 use tollbook_upstream::assertion::Assertion;
-use tollbook_upstream::routes::{InFlightRequest, Route, RouteError};
+use tollbook_upstream::routes::{InFlightRequest, Route, RouteError, RouteUser};
 use tollbook_upstream::secret::{SentCredentials, StoredCredential};
 use tollbook_upstream::stdio::{ServerRequestFilter, SessionRequest};
 use tollbook_upstream::{NotSent, Outgoing};
@@ -36,7 +36,15 @@ pub(super) struct SendTerms {
 }
 
 pub(super) fn route(gateway: &Gateway, grant: &Grant) -> Result<Arc<Route>, RouteError> {
-    gateway.servers.route(grant.holder(), &grant.upstream)
+    let resolved = grant.resolved(&gateway.replica);
+    if let Some(route) = resolved.as_ref().and_then(|it| it.route.get()) {
+        return Ok(Arc::clone(route));
+    }
+    let route = gateway.servers.route(grant.holder(), &grant.upstream)?;
+    if let Some(resolved) = resolved {
+        resolved.route.get_or_init(|| Arc::clone(&route));
+    }
+    Ok(route)
 }
 
 /// Adds the server's OAuth token to a request, and returns it. `None` if the server uses no OAuth.
@@ -113,7 +121,10 @@ pub(super) async fn send(
             deadline: terms.deadline,
         }
     };
-    gateway.servers.send(route, grant.holder(), context, outgoing, terms.send_by, carried).await
+    let resolved = grant.resolved(&gateway.replica);
+    let filled = resolved.as_ref().map(|it| &it.filled_route);
+    let user = RouteUser { owner: grant.holder(), filled };
+    gateway.servers.send(route, user, context, outgoing, terms.send_by, carried).await
 }
 
 /// The server's name, or its ID if it no longer exists.
@@ -141,7 +152,9 @@ pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<
         prepared.await.map_err(Refusal::NoToken)?;
         waited = gateway.clock.moment().left(began);
     }
-    if let Err(error) = gateway.servers.check_stored_credentials(&route, &grant.id) {
+    let is_filled =
+        grant.resolved(&gateway.replica).is_some_and(|it| it.filled_route.get().is_some());
+    if !is_filled && let Err(error) = gateway.servers.check_stored_credentials(&route, &grant.id) {
         check_unlocked()?;
         let server = Uuid::from_bytes(grant.server.0);
         tracing::warn!(%error, %server, "cannot call a server");

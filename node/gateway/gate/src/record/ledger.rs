@@ -25,8 +25,8 @@ use tollbook_policy::PolicyStack;
 use tollbook_raft::Replica;
 use tollbook_state::command::Ciphertext;
 use tollbook_state::command::{
-    CallId, Command, GrantId, Handle, IssuerCommand, List, NotCaptured, PolicyDigest,
-    SenderCommand, Status, UsedProof,
+    CallId, Command, Handle, IssuerCommand, List, NotCaptured, PolicyDigest, SenderCommand, Status,
+    UsedProof,
 };
 use tollbook_state::{AdmittedCall, CommandResult, SystemLimit};
 use tollbook_upstream::secret::SentCredentials;
@@ -307,7 +307,7 @@ impl Ledger {
         let mut committers = Vec::with_capacity(calls.len());
         for (call, wanted) in calls.iter().zip(&kept) {
             let left = admit_by.left(self.clock.moment());
-            let committer = self.committers.of_call(grant.id, call.id(), wanted, left);
+            let committer = self.committers.of_call(grant, call.id(), wanted, left);
             committers.push(committer.await?);
         }
         if !decided.inputs.is_empty() {
@@ -315,11 +315,11 @@ impl Ledger {
         }
         for (call, ruled) in calls.iter().zip(&mut decided.rulings) {
             if let Some(facts) = &mut ruled.facts {
-                let reason = self.encrypt_reasons((grant.id, call.id()), &facts.reasons, admit_by);
+                let reason = self.encrypt_reasons((grant, call.id()), &facts.reasons, admit_by);
                 facts.found.checks.reason = Box::pin(reason).await;
             }
         }
-        let known = self.replica.read(|state| (state.version(), grant.evidence(state)));
+        let known = (grant.settings(&self.replica).cluster_version, grant.evidence(&self.replica));
         let (command, missing) = intents::command(known, grant, calls, &committers, kept, decided);
         if let Some(elements) = self.counted_denials(grant, calls, &command) {
             return Err(self.denied(grant, calls, elements, messages));
@@ -380,7 +380,7 @@ impl Ledger {
     ) -> Result<(), Refusal> {
         for used in &mut decided.inputs {
             if let Some(claims) = &used.values.claims {
-                let ids = (grant.id, used.call);
+                let ids = (grant, used.call);
                 let left = admit_by.left(self.clock.moment());
                 let encrypted = self.committers.encrypt_text(ids, CLAIMS, claims.text(), left);
                 used.recorded.claims = encrypted.await?;
@@ -392,7 +392,7 @@ impl Ledger {
     /// The reasons of external checks for a record. The decisions stand without them.
     async fn encrypt_reasons(
         &self,
-        ids: (GrantId, CallId),
+        ids: (&Grant, CallId),
         reasons: &str,
         by: Moment,
     ) -> Option<([u8; 32], Ciphertext)> {

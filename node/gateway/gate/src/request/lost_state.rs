@@ -33,12 +33,16 @@ pub(super) async fn check(gateway: &Gateway, grant: &Grant, call: &Call) -> Resu
     };
     let key = callers.key(grant.id, client_session(call));
     let local = callers.find(key);
-    let is_current = gateway.replica.read(|state| match state.holders.holder_of(&key) {
-        Some((holder, written)) => {
-            holder.id == id && state.now().0.saturating_sub(written.0) < RENEW_AFTER_US
+    let replica = &gateway.replica;
+    let is_current = match grant.stored_holder(replica, key) {
+        Some((stored, written)) => {
+            stored == id && replica.applied_time().0.saturating_sub(written.0) < RENEW_AFTER_US
         }
-        None => state.version() < RELEASE_2_0 && local.is_some_and(|local| local.id == id),
-    });
+        None => {
+            grant.settings(replica).cluster_version < RELEASE_2_0
+                && local.is_some_and(|local| local.id == id)
+        }
+    };
     if local.and_then(|local| local.told).is_some_and(|told| call.received() <= told) {
         return Err(LOST);
     }

@@ -12,7 +12,7 @@ use tollbook_state::Micros;
 const SPIFFE: &str = "spiffe://";
 
 /// A client certificate that the TLS handshake has verified.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClientCertificate {
     /// As in RFC 4514.
     subject: String,

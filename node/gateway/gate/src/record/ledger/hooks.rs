@@ -114,7 +114,7 @@ impl Ledger {
         let tool = ToolCall { name: tool.into(), arguments: None };
         let wanted = WantedEvidence::of_call(policy, Some(&tool));
         let within = self.deadlines.get().outcome;
-        let committer = self.committers.of_call(grant.id, call, &wanted, within).await?;
+        let committer = self.committers.of_call(grant, call, &wanted, within).await?;
         let mut outcome = CallOutcome {
             bytes,
             duration_us: self.replica.now().0.saturating_sub(since.0),

@@ -68,7 +68,7 @@ impl Ledger {
         if let Some(checker) = inspector.and_then(|inspector| inspector.checker.as_deref()) {
             let (decisions, reasons) = checker.take_found();
             let by = self.clock.moment().after(self.deadlines.get().outcome);
-            let reason = Box::pin(self.encrypt_reasons((grant.id, call), &reasons, by)).await;
+            let reason = Box::pin(self.encrypt_reasons((grant, call), &reasons, by)).await;
             notes.push(OutcomeField::Checks(Box::new(CheckReport { decisions, reason })));
         }
         if let Some((inspector, handle)) = inspector.zip(ended.handed.handles.first()) {
@@ -156,6 +156,9 @@ impl Ledger {
 
     /// Stores the handles that a server issued to the grant, before the client receives them.
     async fn remember_handed(&self, grant: &Grant, handed: &[Handle]) -> Result<(), Refusal> {
+        if handed.is_empty() {
+            return Ok(());
+        }
         let new: Vec<Handle> = self.replica.read(|state| {
             let is_new = |handle: &&Handle| !state.tasks.owns_handle(&grant.id, handle);
             handed.iter().filter(is_new).copied().collect()
