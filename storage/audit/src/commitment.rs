@@ -61,6 +61,16 @@ pub fn commit(opening: &[u8; 32], value: &[u8]) -> [u8; 32] {
     *blake3::keyed_hash(opening, value).as_bytes()
 }
 
+/// The commitment to the value that these slices make up.
+#[must_use]
+pub fn commit_slices(opening: &[u8; 32], slices: &[&[u8]]) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new_keyed(opening);
+    for slice in slices {
+        hasher.update(slice);
+    }
+    *hasher.finalize().as_bytes()
+}
+
 /// The keyed hash by which records name a known value. `value` is in the normal form of its kind,
 /// and `key` is that of the set's holder.
 #[must_use]

@@ -1,5 +1,6 @@
 //! Responses to MCP clients: the upstream server's response, or an error that explains its absence.
 
+pub(crate) mod content;
 pub(crate) mod denial;
 mod fate;
 pub(crate) mod hook;

@@ -8,7 +8,9 @@ use std::time::Duration;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use tollbook_audit::commitment::{ARGUMENTS, DELIVERED, Openings, PARAMS, REPLY, commit};
+use tollbook_audit::commitment::{
+    ARGUMENTS, DELIVERED, Openings, PARAMS, REPLY, commit, commit_slices,
+};
 use tollbook_audit::fits;
 use tollbook_audit::limits::{ARGUMENT_KEY_BYTES_MAX, ARGUMENTS_MAX, CLEAR_BYTES_MAX, CLEAR_MAX};
 use tollbook_mcp::{Message, ToolCall};
@@ -299,7 +301,7 @@ impl Committer {
         };
         let whole = reduced.unwrap_or_else(|| value.raw()).as_bytes();
         let commitment = self.commit(path, whole);
-        let mut payload = captures.then(|| self.capture(path, commitment, whole, *room));
+        let mut payload = captures.then(|| self.capture(path, commitment, &[whole], *room));
         // The record of a call that runs must not say that a capture was due and left out.
         let is_optional = self.plan.is_for_replay && !self.plan.is_required;
         payload.take_if(|it| is_optional && *it == Captured::Missing(NotCaptured::TooLarge));
@@ -347,14 +349,17 @@ impl Committer {
         &self,
         path: &str,
         commitment: Option<[u8; 32]>,
-        value: &[u8],
+        slices: &[&[u8]],
         room: usize,
     ) -> Captured {
         let Some((cipher, commitment)) = self.cipher.as_ref().zip(commitment) else {
             return Captured::Missing(NotCaptured::NoKey);
         };
-        let fitting = Some(value).filter(|value| value.len() <= self.plan.limit_bytes.min(room));
-        let ciphertext = fitting.and_then(|value| cipher.encrypt(path, &commitment, value));
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        if bytes > self.plan.limit_bytes.min(room) {
+            return Captured::Missing(NotCaptured::TooLarge);
+        }
+        let ciphertext = cipher.encrypt_slices(path, &commitment, slices);
         ciphertext.map_or(Captured::Missing(NotCaptured::TooLarge), Captured::Stored)
     }
 }
@@ -362,11 +367,16 @@ impl Committer {
 impl ReplyEvidence {
     /// Commits to the exact bytes of a call's response, and captures them if required.
     pub(crate) fn of(committer: Option<&Committer>, message: &[u8]) -> Self {
+        Self::of_slices(committer, &[message])
+    }
+
+    /// The same for a response that is not in one piece.
+    pub(crate) fn of_slices(committer: Option<&Committer>, slices: &[&[u8]]) -> Self {
         let Some(committer) = committer else {
             return Self::default();
         };
-        let commitment = committer.commit(REPLY, message);
-        let capture = || committer.capture(REPLY, commitment, message, usize::MAX);
+        let commitment = committer.openings.as_ref().map(|it| commit_slices(&it.of(REPLY), slices));
+        let capture = || committer.capture(REPLY, commitment, slices, usize::MAX);
         Self { commitment, payload: (committer.plan.level == CaptureLevel::All).then(capture) }
     }
 }

@@ -4,6 +4,7 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
@@ -14,6 +15,7 @@ use tollbook_policy::{
 };
 use tollbook_state::command::{FilteringExtent, InspectionSummary, Label, Labels};
 
+use crate::answer::content::ReplyContent;
 use crate::answer::refusal::RequesterInfo;
 use crate::checks::results::{CheckScope, CheckedMessages, ResultChecker};
 use crate::known::learn::TrustedResponse;
@@ -195,12 +197,12 @@ impl Inspector {
         }
     }
 
-    /// Inspects the call's response. Returns the message to send instead, or `None` to send the
-    /// original, and whether anything was redacted or blocked.
+    /// Inspects the call's response. Returns the message to send, and whether anything was redacted
+    /// or blocked.
     pub(crate) async fn answer(
         &self,
         came: &ParsedMessage,
-    ) -> (Option<Vec<u8>>, Option<FilteringExtent>) {
+    ) -> (ReplyContent, Option<FilteringExtent>) {
         let (mut delivery, place) = self.evaluate(came, None).await;
         let came = came.bytes();
         let is_changed = self.wraps() || matches!(delivery, Delivery::Redacted(_));
@@ -213,21 +215,20 @@ impl Inspector {
                 TrustedResponse::of(&self.policy, tool, came, &delivery).map(Box::new);
         }
         match delivery {
-            Delivery::Unchanged => match wrapped.map(String::into_bytes) {
-                Some(wrapped) => (self.labelled(&wrapped, None).or(Some(wrapped)), None),
-                None => (self.labelled(came, place), None),
+            Delivery::Unchanged => match wrapped {
+                Some(wrapped) => (self.labelled(wrapped.into(), None), None),
+                None => (self.labelled(came.clone(), place), None),
             },
             Delivery::Redacted(rest) => {
                 let rest = wrapped.unwrap_or(rest);
                 let told = with_notice(rest.as_bytes(), REDACTED_NOTICE);
                 let told = told.unwrap_or_else(|| rest.into_bytes());
-                let given = self.labelled(&told, None).unwrap_or(told);
-                (Some(given), Some(FilteringExtent::Redacted))
+                (self.labelled(told.into(), None), Some(FilteringExtent::Redacted))
             }
             Delivery::Withheld(reason) => {
                 let RequesterInfo { id, era, .. } = &self.asker;
                 let told = reply::withheld(self.answers_tool.then_some(*era), id.as_ref(), &reason);
-                (Some(told.body), Some(FilteringExtent::Withheld))
+                (told.body.into(), Some(FilteringExtent::Withheld))
             }
         }
     }
@@ -262,17 +263,18 @@ impl Inspector {
         wrapped
     }
 
-    /// Adds the labels to a result. `None` if there are no labels, or the message has no result.
-    fn labelled(&self, message: &[u8], place: Option<LabelsInsertionPoint>) -> Option<Vec<u8>> {
+    /// Adds the labels to a message, if it has a result.
+    fn labelled(&self, message: Bytes, place: Option<LabelsInsertionPoint>) -> ReplyContent {
         if self.labels.is_empty() {
-            return None;
+            return message.into();
         }
         if let Some(place) = place {
-            return place.insert(message, &self.labels);
+            let (at, text) = place.insertion(&self.labels);
+            return ReplyContent::with_insertion(message, at, text.into());
         }
         let mut labels = String::new();
         write_labels(&self.labels, |piece| labels.push_str(piece));
-        with_meta(message, LABELS_KEY, &labels)
+        with_meta(&message, LABELS_KEY, &labels).map_or(message, Bytes::from).into()
     }
 
     /// Stores any removal for the outcome, with the commitment to the message delivered instead.

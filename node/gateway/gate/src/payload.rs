@@ -88,11 +88,24 @@ impl PayloadCipher {
         commitment: &[u8; 32],
         plaintext: &[u8],
     ) -> Option<Ciphertext> {
-        let end = HEADER_BYTES + (plaintext.len() + 1).next_multiple_of(PADDED_TO);
+        self.encrypt_slices(path, commitment, &[plaintext])
+    }
+
+    /// The same for a plaintext that is not in one piece.
+    pub(crate) fn encrypt_slices(
+        &self,
+        path: &str,
+        commitment: &[u8; 32],
+        plaintext: &[&[u8]],
+    ) -> Option<Ciphertext> {
+        let length: usize = plaintext.iter().map(|slice| slice.len()).sum();
+        let end = HEADER_BYTES + (length + 1).next_multiple_of(PADDED_TO);
         let mut bytes = Vec::with_capacity(end + TAG_BYTES);
         bytes.push(FORMAT);
         bytes.extend_from_slice(&self.0.generation.to_le_bytes());
-        bytes.extend_from_slice(plaintext);
+        for slice in plaintext {
+            bytes.extend_from_slice(slice);
+        }
         bytes.push(END);
         bytes.resize(end, 0);
         let (header, body) = bytes.split_at_mut(HEADER_BYTES);

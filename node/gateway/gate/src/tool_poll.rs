@@ -411,7 +411,7 @@ impl<'g> ToolPoller<'g> {
         let params = self.enter_modern_era();
         // Its instructions are pinned, also if nobody wants them yet.
         if let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await {
-            self.greeting = reply.body;
+            self.greeting = reply.body.into_bytes();
         }
         Ok(params)
     }
@@ -446,7 +446,7 @@ impl<'g> ToolPoller<'g> {
         let Some((version, reply)) = begun else {
             return Ok(false);
         };
-        self.greeting = reply.body.clone();
+        self.greeting = Bytes::clone(&reply.body);
         let sealed = reply.headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
         self.session = sealed.and_then(|id| {
             self.gateway.sessions.key.open(id, self.terms.grant.id, self.terms.grant.server)

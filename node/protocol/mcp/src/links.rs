@@ -11,9 +11,13 @@ use serde::Deserializer as _;
 use serde::de::{MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use tollbook_policy::json::Value;
 use tollbook_policy::scan;
 
 use crate::edit::elements;
+
+/// The keys, besides those of URIs, of messages that can name a server's tools, IDs or prompts.
+const OBJECT_KEYS: [&str; 3] = ["error", "inputRequests", "method"];
 
 /// The fields of an object, with their keys as written. Any other value has none.
 struct LenientObject<'t>(Vec<(&'t RawValue, &'t RawValue)>);
@@ -91,20 +95,37 @@ pub fn may_have_any(message: &[u8]) -> bool {
     may_have_any_or(message, &[])
 }
 
-/// Like [`may_have_any`], but also true if the message has one of these names as a string.
-pub fn may_have_any_or(message: &[u8], names: &[&str]) -> bool {
-    // Each key of a URI ends in `uri` or `template`, or has an escape.
+/// Like [`may_have_any`], but also true if the message may be an error, a request or a
+/// notification, or may ask for input.
+pub fn text_may_name_objects(message: &[u8]) -> bool {
+    may_have_any_or(message, &OBJECT_KEYS)
+}
+
+/// The same for a parsed message, of which only the keys are read. Its depth bounds the recursion.
+pub fn may_name_objects(value: Value<'_>) -> bool {
+    let is_wanted = |key: &str| is_key_of_uri(key.as_bytes()) || OBJECT_KEYS.contains(&key);
+    value.elements().any(may_name_objects)
+        || value
+            .entries()
+            .any(|(key, value)| key.as_plain_str().is_none_or(is_wanted) || may_name_objects(value))
+}
+
+fn is_key_of_uri(key: &[u8]) -> bool {
+    let ends =
+        |end: &[u8]| key.split_at(key.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end);
+    ends(b"uri") || ends(b"template")
+}
+
+fn may_have_any_or(message: &[u8], names: &[&str]) -> bool {
+    // A key can also be written with an escape.
     static ESCAPE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(r"\u00"));
     let ends_wanted = |quote: usize| {
         let text = message.split_at(quote).0;
         let rest = message.split_at(quote + 1).1;
-        let ends = |end: &[u8]| {
-            text.split_at(text.len().saturating_sub(end.len())).1.eq_ignore_ascii_case(end)
-        };
         let is_named = |name: &&str| {
             text.strip_suffix(name.as_bytes()).is_some_and(|before| before.ends_with(b"\""))
         };
-        ((ends(b"uri") || ends(b"template")) && rest.trim_ascii_start().starts_with(b":"))
+        (is_key_of_uri(text) && rest.trim_ascii_start().starts_with(b":"))
             || names.iter().any(is_named)
     };
     scan::quotes_without_backslash(message).any(ends_wanted)

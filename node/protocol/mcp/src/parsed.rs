@@ -25,12 +25,6 @@ impl ParsedMessage {
         Self { bytes, json }
     }
 
-    /// Like [`Self::new`]. `earlier` is used if no step has replaced its bytes since.
-    pub fn reusing(earlier: Option<Self>, bytes: Bytes) -> Self {
-        let unchanged = earlier.filter(|earlier| std::ptr::eq(&*earlier.bytes, &*bytes));
-        unchanged.unwrap_or_else(|| Self::new(bytes))
-    }
-
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }

@@ -10,7 +10,7 @@ use http::header::CONTENT_TYPE;
 use smol_str::SmolStr;
 
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
-use tollbook_mcp::links::{may_have_any, may_have_any_or};
+use tollbook_mcp::links::{may_have_any, text_may_name_objects};
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::names::{qualified_uri, split_uri};
 use tollbook_mcp::sse::{self, Event, Splitter};
@@ -280,7 +280,7 @@ impl PartRelay {
 
     /// Whether a message may need rewriting. Most responses do not, and are not parsed again.
     fn may_change(&self, body: &[u8]) -> bool {
-        self.bridged.is_some() || may_have_any_or(body, &["error", "inputRequests", "method"])
+        self.bridged.is_some() || text_may_name_objects(body)
     }
 }
 
@@ -304,6 +304,9 @@ impl AggregateResponseFilter for PartRelay {
                 // A client that tried to resume a stream continues without it.
                 None => Reply::empty(StatusCode::ACCEPTED).with(CONTENT_TYPE, EVENTS),
             };
+        }
+        if reply.body.is_plain_result && self.bridged.is_none() && self.merged.is_none() {
+            return reply;
         }
         if has_begun || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream) {
             if sse::only_data(&reply.body).is_some_and(|data| self.passes(data)) {

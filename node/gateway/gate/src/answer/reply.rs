@@ -12,6 +12,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -22,6 +23,7 @@ use tollbook_state::command::CallId;
 pub(crate) use tollbook_upstream::headers::JSON;
 use tollbook_upstream::headers::is_event_stream;
 
+use super::content::ReplyContent;
 use super::receipt::ReceiptDraft;
 use super::timing::CallTiming;
 
@@ -44,13 +46,13 @@ pub(crate) struct Reply {
     /// Headers in addition to those that the HTTP server adds.
     pub(crate) headers: HeaderMap,
     /// The body, or its last part if a stream has begun.
-    pub(crate) body: Bytes,
+    pub(crate) body: ReplyContent,
 }
 
 impl Reply {
     /// A response without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
-        Self { status, headers: HeaderMap::new(), body: Bytes::new() }
+        Self { status, headers: HeaderMap::new(), body: ReplyContent::default() }
     }
 
     /// A plain-text response.
@@ -73,7 +75,7 @@ impl Reply {
 
     /// Sets the body.
     #[must_use]
-    pub(crate) fn body(mut self, body: impl Into<Bytes>) -> Self {
+    pub(crate) fn body(mut self, body: impl Into<ReplyContent>) -> Self {
         self.body = body.into();
         self
     }
@@ -231,11 +233,15 @@ impl ResponseSender {
         if let Some(filter) = &self.filter {
             reply = filter.end(reply, self.begun());
         }
-        if let Some(receipt) = &self.receipt {
-            receipt.add_to(&mut reply.headers, &mut reply.body, self.begun());
-        }
-        if let Some(timing) = &self.timing {
-            timing.add_to(&mut reply.headers, &mut reply.body, self.begun());
+        if self.receipt.is_some() || self.timing.is_some() {
+            let mut body = reply.body.into_bytes();
+            if let Some(receipt) = &self.receipt {
+                receipt.add_to(&mut reply.headers, &mut body, self.begun());
+            }
+            if let Some(timing) = &self.timing {
+                timing.add_to(&mut reply.headers, &mut body, self.begun());
+            }
+            reply.body = body.into();
         }
         match self.state {
             AnswerState::Awaited(head) => {
@@ -246,7 +252,7 @@ impl ResponseSender {
                 drop(head.into_inner().send(start));
             }
             AnswerState::Begun(_) if reply.body.is_empty() => {}
-            AnswerState::Begun(chunks) => drop(chunks.send(reply.body).await),
+            AnswerState::Begun(chunks) => drop(chunks.send(reply.body.into_bytes()).await),
         }
     }
 }
@@ -261,7 +267,7 @@ impl Pending {
         let is_events = reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
         let mut response = Response::new(AnswerBody {
             signs: (chunks.is_some() && is_events).then(|| KeepAliveTimer::after(&reply.body)),
-            whole: Some(reply.body).filter(|body| !body.is_empty()),
+            pieces: reply.body.into_pieces(),
             chunks,
         });
         *response.status_mut() = reply.status;
@@ -273,7 +279,8 @@ impl Pending {
 /// The body of a response: buffered bytes, then chunks as they arrive.
 #[derive(Debug)]
 pub(crate) struct AnswerBody {
-    whole: Option<Bytes>,
+    /// Last first.
+    pieces: SmallVec<[Bytes; 1]>,
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// Keep-alive comments, for an event stream.
     signs: Option<KeepAliveTimer>,
@@ -334,8 +341,8 @@ impl KeepAliveTimer {
 
 impl From<Reply> for Response<AnswerBody> {
     fn from(reply: Reply) -> Self {
-        let whole = Some(reply.body).filter(|body| !body.is_empty());
-        let mut response = Self::new(AnswerBody { whole, chunks: None, signs: None });
+        let pieces = reply.body.into_pieces();
+        let mut response = Self::new(AnswerBody { pieces, chunks: None, signs: None });
         *response.status_mut() = reply.status;
         *response.headers_mut() = reply.headers;
         response
@@ -350,7 +357,7 @@ impl Body for AnswerBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(bytes) = self.whole.take() {
+        if let Some(bytes) = self.pieces.pop() {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
         }
         let Self { chunks, signs, .. } = self.get_mut();
@@ -371,17 +378,14 @@ impl Body for AnswerBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.whole.is_none() && self.chunks.is_none()
+        self.pieces.is_empty() && self.chunks.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match (&self.whole, &self.chunks) {
-            (Some(whole), None) => {
-                SizeHint::with_exact(u64::try_from(whole.len()).unwrap_or(u64::MAX))
-            }
-            (None, None) => SizeHint::with_exact(0),
-            (Some(_) | None, Some(_)) => SizeHint::new(),
+        if self.chunks.is_some() {
+            return SizeHint::new();
         }
+        SizeHint::with_exact(self.pieces.iter().map(|piece| piece.len() as u64).sum())
     }
 }
 

@@ -125,7 +125,7 @@ pub(super) fn classify_buffered(
             let classified =
                 classify_ending(exchange.end(response, body, evidence, Some(Box::new(parsed))));
             return ClassifiedResponse {
-                reply: classified.reply.map(|reply| form(exchange, head, reply.body)),
+                reply: classified.reply.map(|reply| form(exchange, head, reply.body.into_bytes())),
                 ..classified
             };
         }

@@ -34,6 +34,7 @@ use self::sent::SentParts;
 use super::classify::{ClassifiedResponse, classify_ending, describe_invalid};
 use super::send::{route, server_name};
 use super::stream::Ending;
+use crate::answer::content::ReplyContent;
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::{JSON, Reply, ResponseSender};
@@ -378,7 +379,7 @@ impl<'a> Exchange<'a> {
         let session = parts.headers.get(SESSION_ID);
         let session = session.and_then(|id| id.to_str().ok());
         let head = |headers| ReplyHead {
-            reply: Reply { status, headers, body: Bytes::new() },
+            reply: Reply { status, headers, body: ReplyContent::default() },
             session: session.map(str::to_owned),
             cookies: if self.sent.is_handshake {
                 session.and_then(|_| self.cookies(&parts.headers))

@@ -267,7 +267,7 @@ fn evaluate(exchange: &Exchange<'_>, parsed: results::ParsedEvent) -> ServerEven
 /// The event for a response that needs no new record.
 fn event_of(ending: Ending) -> Bytes {
     let reply = classify_ending(as_event(ending)).reply;
-    reply.map(|reply| reply.body).unwrap_or_default()
+    reply.map(|reply| reply.body.into_bytes()).unwrap_or_default()
 }
 
 fn debt_of(exchange: &Exchange<'_>, id: &Id) -> Option<Arc<ResumableCall>> {
@@ -290,7 +290,7 @@ async fn owed(
     let evidence = if let Some(inspector) = &debt.inspector {
         let came = ParsedMessage::new(event.data.clone().unwrap_or_default());
         let delivered = results::deliver(exchange.gateway, inspector, &came, key, position).await;
-        event = event.with_data(delivered.message);
+        event = event.with_data(delivered.message.into_bytes());
         delivered.evidence
     } else {
         if let Some(position) = position {
@@ -332,7 +332,7 @@ async fn late(
         .await;
     debt.settle(recorded.is_ok().then_some(status));
     match recorded.and(reply) {
-        Ok(reply) => reply.body,
+        Ok(reply) => reply.body.into_bytes(),
         Err(_withheld) => frame(&reply::outcome_unknown(id).body).into(),
     }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 
 use tollbook_mcp::inspect::ServerMessage;
+use tollbook_mcp::links::may_name_objects;
 use tollbook_mcp::methods::is_task_notification;
 use tollbook_mcp::sse::{
     Event, Splitter, escape_extra_line_breaks, only_data, with_data, without_comments,
@@ -15,6 +16,7 @@ use tollbook_upstream::headers::is_event_stream;
 
 use super::Forwarded;
 use super::exchange::Exchange;
+use crate::answer::content::{ReplyContent, offset_in};
 use crate::answer::position::Position;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::ResponseSender;
@@ -62,7 +64,7 @@ impl ParsedEvent {
 
 /// A response as its client receives it.
 pub(super) struct Delivered {
-    pub(super) message: Bytes,
+    pub(super) message: ReplyContent,
     /// Commits to the response as received. If nothing was removed or wrapped, it includes the
     /// gateway's additions to `_meta`.
     pub(super) evidence: ReplyEvidence,
@@ -77,35 +79,46 @@ impl Forwarded {
         admitted: &Admitted,
         answer: &ResponseSender,
     ) {
-        let (Some(inspector), Ok(reply), true) =
-            (&admitted.inspector, &mut self.reply, self.is_servers)
-        else {
+        let (Ok(reply), true) = (&mut self.reply, self.is_servers) else {
             return;
         };
+        let body = std::mem::take(&mut reply.body).into_bytes();
+        let parsed = self.message.take().map(|it| *it);
+        let parsed = parsed.filter(|it| offset_in(&body, it.bytes()).is_some());
         let is_event =
             answer.begun() || reply.headers.get(CONTENT_TYPE).is_some_and(is_event_stream);
-        let body = std::mem::take(&mut reply.body);
-        let (event, came) = match is_event.then(|| only_event(&body)) {
-            None => (None, body),
-            Some(Some(FinalEvent { raw, data })) => (Some(raw), data),
-            Some(None) => {
-                return self.reply =
-                    Err(Refusal::Unanswered(UpstreamFailure::unreadable("a malformed event")));
+        let is_plain = answer.filter.is_some()
+            && parsed.as_ref().is_some_and(|it| is_plain_result(&body, it, is_event));
+        let Some(inspector) = &admitted.inspector else {
+            reply.body = body.into();
+            reply.body.is_plain_result = is_plain;
+            return;
+        };
+        let parsed = match parsed {
+            Some(parsed) => parsed,
+            None if !is_event => ParsedMessage::new(body.clone()),
+            None if let Some(data) = data_of(&body) => ParsedMessage::new(data),
+            None => {
+                let failure = UpstreamFailure::unreadable("a malformed event");
+                return self.reply = Err(Refusal::Unanswered(failure));
             }
         };
         let key = admitted.committer();
         let position = admitted.position();
-        let parsed = ParsedMessage::reusing(self.message.take().map(|it| *it), came.clone());
         let delivered = deliver(gateway, inspector, &parsed, key.as_ref(), position.as_ref()).await;
         self.outcome.evidence = delivered.evidence;
         if delivered.is_withheld {
             let task = self.outcome.handed.task;
             self.outcome.handed = IssuedHandles { task, ..IssuedHandles::default() };
         }
-        reply.body = match event {
-            Some(raw) if delivered.message == came => raw,
-            Some(raw) => escape_extra_line_breaks(with_data(&raw, &delivered.message)).into(),
-            None => delivered.message,
+        reply.body = match delivered.message.within(&body) {
+            Ok(mut kept) => {
+                kept.is_plain_result = is_plain;
+                kept
+            }
+            Err(replaced) if !is_event => replaced,
+            Err(replaced) if *replaced == parsed.bytes() => body.into(),
+            Err(replaced) => escape_extra_line_breaks(with_data(&body, &replaced)).into(),
         };
     }
 }
@@ -119,21 +132,18 @@ pub(super) async fn deliver(
 ) -> Delivered {
     let (given, removal) = inspector.answer(came).await;
     let came = came.bytes();
-    let told = position.and_then(|at| at.add_to_result(given.as_deref().unwrap_or(came)));
-    let given = told.or(given);
-    let message = given.as_deref().unwrap_or(came);
+    let told = position.and_then(|at| at.add_to_result(&given));
+    let message = told.map_or(given, ReplyContent::from);
     if let Some(removal) = removal {
         gateway.metrics.removed(removal);
     }
-    let is_changed = removal.is_some() || inspector.wraps();
-    if is_changed {
-        inspector.note_change(removal, key.and_then(|key| key.delivered(message)));
-    }
-    Delivered {
-        evidence: ReplyEvidence::of(key, if is_changed { came } else { message }),
-        is_withheld: removal == Some(FilteringExtent::Withheld),
-        message: given.map_or_else(|| came.clone(), Bytes::from),
-    }
+    let evidence = if removal.is_some() || inspector.wraps() {
+        inspector.note_change(removal, key.and_then(|key| key.delivered(&message)));
+        ReplyEvidence::of(key, came)
+    } else {
+        ReplyEvidence::of_slices(key, &message.slices())
+    };
+    Delivered { evidence, is_withheld: removal == Some(FilteringExtent::Withheld), message }
 }
 
 /// Redacts an event that is not the call's response. `None` if the rules block it.
@@ -141,18 +151,22 @@ pub(super) async fn of_event(inspector: &Inspector, event: Event) -> Option<Even
     Some(ParsedEvent::new(event).redacted(inspector).await?.event)
 }
 
-/// The event that carries a call's response.
-struct FinalEvent {
-    raw: Bytes,
-    data: Bytes,
+/// The message in the event that carries a call's response.
+fn data_of(event: &Bytes) -> Option<Bytes> {
+    let events = Splitter::new(usize::MAX).push_shared(event.clone()).ok()?;
+    events.into_iter().find_map(|event| event.data)
 }
 
-fn only_event(body: &Bytes) -> Option<FinalEvent> {
-    if let Some(data) = only_data(body) {
-        return Some(FinalEvent { raw: body.clone(), data: body.slice_ref(data) });
-    }
-    let mut events = Splitter::new(usize::MAX).push_shared(body.clone()).ok()?.into_iter();
-    events.find_map(|event| Some(FinalEvent { data: event.data?, raw: event.raw }))
+/// Whether a body is only this result, and has nothing that names a server's own objects: no event
+/// ID, URI or request for input.
+fn is_plain_result(body: &[u8], message: &ParsedMessage, is_event: bool) -> bool {
+    let Some(start) = offset_in(body, message.bytes()) else {
+        return false;
+    };
+    let (before, rest) = body.split_at(start);
+    let (_, after) = rest.split_at(message.bytes().len());
+    let is_alone = !is_event || only_data(&[before, after].concat()).is_some();
+    is_alone && message.json().is_some_and(|json| !may_name_objects(json.root()))
 }
 
 impl Exchange<'_> {

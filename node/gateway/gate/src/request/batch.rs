@@ -105,7 +105,7 @@ fn denied(gateway: &Gateway, grant: &Grant, calls: &[Call], refusals: Vec<Refusa
             trace.end(gateway, None, Some(&refusal));
         }
         gateway.note_refusal(grant, &refusal);
-        told.push(refusal.reply(&asker).body);
+        told.push(refusal.reply(&asker).body.into_bytes());
     }
     let body = [b"[", &told.join(&b","[..])[..], b"]"].concat();
     Reply::json(StatusCode::OK, body)

@@ -64,7 +64,7 @@ pub(super) async fn handle(
         let mut request = HookRequest { gateway, grant, inbound: &inbound, client, event };
         let mut result = request.handle(&mut answer).await;
         if request.event.phase == HookPhase::Before
-            && result.as_ref().is_ok_and(|reply| reply.body == PASS)
+            && result.as_ref().is_ok_and(|reply| *reply.body == PASS)
             && request.event.turn_into_write()
         {
             result = request.handle(&mut answer).await;

@@ -1,11 +1,12 @@
 //! Adds labels to a result's `_meta` in the usual case, where nothing has to be replaced.
 
-use alloc::vec::Vec;
+use alloc::string::String;
 
 use crate::json::Value;
 
 /// The field of a result's `_meta` that lists its labels.
 pub const LABELS_KEY: &str = "tollbook/labels";
+const USUAL_INSERTION_BYTES: usize = 64;
 
 /// The closing brace of a result's `_meta`, or of a result that has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,21 +25,14 @@ impl LabelsInsertionPoint {
         is_usual.then(|| Self { brace: object.span().end - 1, has_meta: meta.is_some() })
     }
 
-    /// Inserts the labels into `message`, which must be the message that was examined.
-    pub fn insert(self, message: &[u8], labels: &[impl AsRef<str>]) -> Option<Vec<u8>> {
-        let (before, after) = message.split_at_checked(self.brace)?;
+    /// The offset in the examined message, and the text that adds the labels there.
+    pub fn insertion(self, labels: &[impl AsRef<str>]) -> (usize, String) {
         let (open, close) = if self.has_meta { (",\"", "") } else { (",\"_meta\":{\"", "}") };
-        // Allocate the exact size, so that sharing the bytes later needs no further allocation.
-        let mut bytes = message.len() + open.len() + LABELS_KEY.len() + "\":".len() + close.len();
-        write_labels(labels, |piece| bytes += piece.len());
-        let mut labelled = Vec::with_capacity(bytes);
-        labelled.extend_from_slice(before);
-        let mut push = |piece: &str| labelled.extend_from_slice(piece.as_bytes());
-        [open, LABELS_KEY, "\":"].into_iter().for_each(&mut push);
-        write_labels(labels, &mut push);
-        push(close);
-        labelled.extend_from_slice(after);
-        Some(labelled)
+        let mut text = String::with_capacity(USUAL_INSERTION_BYTES);
+        text.extend([open, LABELS_KEY, "\":"]);
+        write_labels(labels, |piece| text.push_str(piece));
+        text.push_str(close);
+        (self.brace, text)
     }
 }
 

@@ -138,7 +138,12 @@ fn labels_are_inserted_only_where_nothing_has_to_be_replaced() {
         ("[1]", None),
     ] {
         let place = examine(&policy, &result).labels_place;
-        let labelled = place.and_then(|at| at.insert(message(result).as_bytes(), &["x"]));
+        let labelled = place.map(|place| {
+            let (at, text) = place.insertion(&["x"]);
+            let mut labelled = message(result);
+            labelled.insert_str(at, &text);
+            labelled.into_bytes()
+        });
         assert_eq!(labelled, expected.map(|text| message(text).into_bytes()), "{result}");
     }
 }
