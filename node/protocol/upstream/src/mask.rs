@@ -9,11 +9,12 @@ use std::{fmt, io};
 
 use base64ct::{Base64, Encoding as _};
 use bytes::Bytes;
+use fearless_simd::prelude::*;
+use fearless_simd::{Level, dispatch, u8x32};
 use http::{HeaderValue, Response};
 use parking_lot::Mutex;
 use serde_json::Value;
 use url::Url;
-use wide::u8x32;
 use zeroize::Zeroizing;
 
 use crate::ReplyBody;
@@ -45,9 +46,9 @@ pub struct SecretMask {
     needles: Vec<Needle>,
     /// Whether a match can begin with this byte.
     begins: [bool; 256],
-    /// The first two bytes of each value, each repeated to fill a block. `None` if there are too
-    /// many values to compare with each block.
-    prefixes: Option<Vec<[u8x32; 2]>>,
+    /// The first two bytes of each value. `None` if there are too many values to compare with each
+    /// block.
+    prefixes: Option<Vec<[u8; 2]>>,
 }
 
 /// The mask of a server's newest request. Concurrent requests with the same credentials share it.
@@ -102,8 +103,7 @@ impl SecretMask {
                 *begins = true;
             }
         }
-        let prefixes = needles.iter().filter_map(|needle| needle.first_chunk());
-        let prefixes = prefixes.map(|prefix: &[u8; 2]| prefix.map(u8x32::splat));
+        let prefixes = needles.iter().filter_map(|needle| needle.first_chunk().copied());
         let prefixes = (needles.len() <= PREFIXES_MAX).then(|| prefixes.collect());
         Some(Arc::new(Self { values: values.to_vec(), needles, begins, prefixes }))
     }
@@ -168,20 +168,16 @@ impl SecretMask {
 
     /// The length of a start of `text` in which no value begins.
     fn ordinary_bytes(&self, text: &[u8]) -> usize {
-        let Some(prefixes) = &self.prefixes else {
-            return 0;
-        };
-        let nexts = text.get(1..).unwrap_or_default();
-        let mut skipped = 0;
-        for (block, nexts) in text.as_chunks().0.iter().zip(nexts.as_chunks().0) {
-            let candidates =
-                candidates_in(u8x32::from_array(*block), u8x32::from_array(*nexts), prefixes);
-            if candidates != 0 {
-                return skipped + candidates.trailing_zeros() as usize;
+        match &self.prefixes {
+            Some(prefixes) if text.len() > BLOCK_BYTES => {
+                let level = Level::new();
+                // AVX-512 is left out, because no test has run with it.
+                #[cfg(target_arch = "x86_64")]
+                let level = level.as_avx2().map_or(level, Level::Avx2);
+                dispatch!(level, simd => bytes_before_candidate(simd, text, prefixes))
             }
-            skipped += BLOCK_BYTES;
+            Some(_) | None => 0,
         }
-        skipped
     }
 
     /// Compares only the values that begin with the first byte, as it is or as it is unescaped.
@@ -212,20 +208,38 @@ impl fmt::Debug for SecretMask {
     }
 }
 
-/// Has a bit wherever a value with one of the prefixes may begin in a block, in any spelling.
-/// `nexts` has the byte after each.
+/// Skips whole blocks, up to the first place at which a value with one of the prefixes may begin in
+/// any spelling.
 #[inline(always)]
-fn candidates_in(block: u8x32, nexts: u8x32, prefixes: &[[u8x32; 2]]) -> u32 {
-    let is = |bytes: u8x32, byte| bytes.simd_eq(u8x32::splat(byte));
-    let is_backslash = is(block, b'\\');
-    let precedes_backslash = is(nexts, b'\\');
-    let precedes_escape = precedes_backslash | is(nexts, b'%') | is(nexts, b'+');
-    let mut candidates = is(block, b'%') | (is_backslash & (precedes_backslash | is(nexts, b'u')));
-    for &[first, second] in prefixes {
-        candidates |= block.simd_eq(first) & (nexts.simd_eq(second) | precedes_escape);
-        candidates |= is_backslash & nexts.simd_eq(first);
+fn bytes_before_candidate<S: Simd>(simd: S, text: &[u8], prefixes: &[[u8; 2]]) -> usize {
+    let blocks_from = |offset: usize| text.get(offset..).unwrap_or_default().as_chunks().0;
+    let mut skipped = 0;
+    for ((bytes, nexts), thirds) in blocks_from(0).iter().zip(blocks_from(1)).zip(blocks_from(2)) {
+        let bytes = u8x32::load_array_ref(simd, bytes);
+        let nexts = u8x32::load_array_ref(simd, nexts);
+        let thirds = u8x32::load_array_ref(simd, thirds);
+        let is_backslash = bytes.simd_eq(b'\\');
+        let next_is_backslash = nexts.simd_eq(b'\\');
+        // Any character can be written as `%XX` or `\uXXXX`, with more backslashes in nested JSON.
+        let mut candidates =
+            bytes.simd_eq(b'%') | (is_backslash & (next_is_backslash | nexts.simd_eq(b'u')));
+        let next_is_escaped = nexts.simd_eq(b'%')
+            | (next_is_backslash & (thirds.simd_eq(b'\\') | thirds.simd_eq(b'u')));
+        for &[first, second] in prefixes {
+            let mut may_be_second = nexts.simd_eq(second) | next_is_escaped;
+            if !second.is_ascii_alphanumeric() {
+                may_be_second |= next_is_backslash | nexts.simd_eq(b'+');
+            }
+            candidates |= bytes.simd_eq(first) & may_be_second;
+            candidates |= is_backslash & nexts.simd_eq(first);
+        }
+        let candidates = candidates.to_bitmask();
+        if candidates != 0 {
+            return skipped + candidates.trailing_zeros() as usize;
+        }
+        skipped += BLOCK_BYTES;
     }
-    candidates.to_bitmask()
+    skipped
 }
 
 /// Whether the name of a header or a field says that it holds a secret.
