@@ -9,7 +9,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::detect::fields::FieldContext;
+use crate::detect::fields::{FieldContext, each_string};
 use crate::detect::{Detector, DetectorSet};
 use crate::json::{Json, Value};
 use crate::model::{Condition, Find, Predicate, ResultRule};
@@ -95,20 +95,25 @@ pub(crate) fn of_scanned_call<'p>(
     if least > limit {
         return worst.into();
     }
+    let used = Detector::NAMED.into_iter().filter(|(_, detector)| detectors.contains(detector));
+    let mut candidates = Vec::from_iter(used.map(|(_, detector)| (detector, 0)));
+    // Each string is unescaped once, for all detectors.
+    each_string(arguments, FieldContext::default(), &mut |context, string| {
+        let text = string.as_str().unwrap_or_default();
+        for (detector, bytes) in &mut candidates {
+            *bytes += detector.candidate_bytes_in(context, &text);
+        }
+    });
     let mut estimate = CallEstimate::from(least);
-    for (_, detector) in Detector::NAMED {
+    for (detector, mut bytes) in candidates {
+        if detector.reads_numbers() {
+            bytes += arguments.numbers().map(|it| detector.candidate_bytes(it)).sum::<usize>();
+        }
+        if bytes == 0 {
+            estimate.ruled_out.add(detector);
+        }
         let uses = detectors.iter().filter(|it| **it == detector).count();
-        if uses == 0 {
-            continue;
-        }
-        let mut candidates = 0;
-        detector.each_text(FieldContext::default(), arguments, &mut |context, text| {
-            candidates += detector.candidate_bytes_in(context, text);
-        });
-        match candidates {
-            0 => estimate.ruled_out.add(detector),
-            bytes => estimate.cost += nanos(of_detector(detector), uses * bytes),
-        }
+        estimate.cost += nanos(of_detector(detector), uses * bytes);
     }
     estimate
 }

@@ -41,7 +41,7 @@ impl<'d> FieldContext<'d> {
 }
 
 /// Visits each string and key of a value. The depth of a document bounds the recursion.
-pub(super) fn each_string<'d>(
+pub(crate) fn each_string<'d>(
     value: Value<'d>,
     context: FieldContext<'d>,
     visit: &mut dyn FnMut(FieldContext<'d>, Value<'d>),

@@ -98,10 +98,19 @@ fn note_json_key(text: &[u8], separator: usize, hints: &mut SearchHints) {
 fn separators(text: &[u8], has_marker: bool) -> impl Iterator<Item = usize> {
     let endings = NameEndings::get();
     // Most separators follow a key of JSON, and three letters rule out nearly all of those.
-    let is_ruled_out = move |at: usize| match text.get(at.wrapping_sub(4)..at + 2) {
-        Some(&[first, second, third @ b'a'..=b'z', b'"', b':', next]) => {
-            next != b'/' && !has_marker && !endings.may_have([first, second, third])
-        }
+    let is_ruled_out = move |at: usize| match text.get(at.wrapping_sub(5)..at + 2) {
+        Some(
+            &[
+                first @ b'a'..=b'z',
+                b'_',
+                second @ b'a'..=b'z',
+                third @ b'a'..=b'z',
+                b'"',
+                b':',
+                next,
+            ]
+            | &[_, first, second, third @ b'a'..=b'z', b'"', b':', next],
+        ) => next != b'/' && !has_marker && !endings.may_have([first, second, third]),
         Some(_) | None => false,
     };
     let all = scan::places(text, &const { ByteClass::of(b"=:>") });
