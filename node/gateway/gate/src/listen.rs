@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 
 use tollbook_base::accept::next_connection;
+use tollbook_base::timeout::with_one_timer;
 use tollbook_raft::PeerStreamHandler;
 
 mod cors;
@@ -261,7 +262,7 @@ pub(crate) async fn serve_http<S>(
     tokio::pin!(connection);
     let ended = tokio::select! {
         biased;
-        ended = connection.as_mut() => ended,
+        ended = with_one_timer(connection.as_mut()) => ended,
         () = gateway.health.stopping.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
@@ -403,7 +404,7 @@ async fn begin(gateway: Arc<Gateway>, mut inbound: Box<Inbound>) -> Response<Ans
     let response = if is_short {
         carry(&gateway.tasks, call, pending).await
     } else {
-        gateway.tasks.spawn_on(call, &gateway.places.elsewhere);
+        gateway.tasks.spawn_on(with_one_timer(call), &gateway.places.elsewhere);
         pending.response().await
     };
     response.unwrap_or_else(fallback)
