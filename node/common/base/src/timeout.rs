@@ -139,7 +139,6 @@ mod tests {
     use std::future::pending;
 
     use tokio::task::coop::consume_budget;
-    use tokio::time::Instant;
 
     use super::*;
 
@@ -172,7 +171,7 @@ mod tests {
 
     /// When a wait that never ends times out, in whole seconds after `began`.
     async fn timed_out_after(began: Instant, seconds: u64) -> u64 {
-        let result = timeout(Duration::from_secs(seconds), std::future::pending::<()>()).await;
+        let result = timeout(Duration::from_secs(seconds), pending::<()>()).await;
         assert_eq!(result, Err(TimedOut));
         began.elapsed().as_secs()
     }

@@ -32,6 +32,7 @@ use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
 use crate::limits::{BodyMemory, Deadlines, Limits};
 use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
+use crate::sessions::session::PresentedSession;
 use crate::tls::Tls;
 
 pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
@@ -115,6 +116,8 @@ pub(crate) struct Inbound {
     pub(crate) proof: Result<Option<UsedProof>, SenderFault>,
     /// Set if the client has asked for a receipt.
     pub(crate) receipt: Option<Arc<ReceiptDraft>>,
+    /// The session that it names, once its grant is known. `None` if it is missing or invalid.
+    pub(crate) session: Option<PresentedSession>,
     body: RequestBody,
 }
 
@@ -249,6 +252,7 @@ impl Inbound {
                 sender,
                 proof,
                 receipt: None,
+                session: None,
                 body,
             })),
             Err(refusal) => Err(Box::new(RejectedInbound { refusal, head, body })),

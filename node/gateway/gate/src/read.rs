@@ -6,11 +6,12 @@ use http::header::{HeaderValue, USER_AGENT};
 use http::{HeaderMap, HeaderName, Method};
 
 use tollbook_base::clock::Moment;
-use tollbook_mcp::methods::{LISTEN, TASKS_GET, TOOLS_LIST};
+use tollbook_mcp::methods::{LISTEN, TASKS_GET, TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{
     Era, HeaderFault, Headers, Id, Message, MessageHead, Reader, Version, Wire, check_method,
 };
 use tollbook_policy::{MethodDecision, method_without_policy};
+use tollbook_state::command::ServerId;
 use tollbook_upstream::headers::{self, LAST_EVENT_ID, PROTOCOL_VERSION};
 
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -101,7 +102,7 @@ pub(crate) async fn read(
             gateway.deadlines().body,
         )
         .await?;
-    if !may_batch(gateway, grant, inbound, &body) {
+    if !may_batch(inbound, &body) {
         let call = of_message(gateway, grant, inbound, body.into())?;
         check_asked(gateway, grant, &call).await?;
         return Ok(Received::Call(call));
@@ -204,12 +205,11 @@ impl<'a> RequestFacts<'a> {
         wire: Wire,
         session: Option<Session>,
     ) -> Result<Sender, Refusal> {
-        Ok(Sender {
-            headers: forwardable(self.headers, grant, wire)?,
-            session,
-            from: self.from,
-            received: self.received,
-        })
+        Ok(self.sender_with(forwardable(self.headers, grant, wire)?, session))
+    }
+
+    const fn sender_with(self, headers: HeaderMap, session: Option<Session>) -> Sender {
+        Sender { headers, session, from: self.from, received: self.received }
     }
 }
 
@@ -260,7 +260,7 @@ fn of_message(
     inbound: &Inbound,
     body: Vec<u8>,
 ) -> Result<Call, RejectedMessage> {
-    let session = |wire| session_of(gateway, grant, inbound, wire);
+    let session = |wire| session_of(inbound, wire);
     let facts = RequestFacts::of(inbound);
     check(grant, facts, parse(gateway, body, facts.era)?, session)
 }
@@ -287,7 +287,13 @@ fn check(
     let wire = checked.map_err(|fault| refuse(Refusal::HeaderFault(fault)))?;
     let session = session(wire).map_err(refuse)?;
     let kind = kind_of(&message);
-    let sender = facts.sender(grant, wire, session.upstream).map_err(refuse)?;
+    // A tool call at `/mcp/` is read again for its server, which decides on the headers.
+    let is_rewritten = grant.server == ServerId::ALL && message.method() == Some(TOOLS_CALL);
+    let sender = if is_rewritten {
+        facts.sender_with(HeaderMap::new(), session.upstream)
+    } else {
+        facts.sender(grant, wire, session.upstream).map_err(refuse)?
+    };
     let mut call = Call::new(CallContent::Message(message), kind, wire, sender);
     call.hello = session.hello;
     Ok(call)
@@ -303,7 +309,7 @@ fn without_body(
     if version.is_some_and(|version| version.era().mirrors_headers()) {
         return Err(Refusal::NOT_IN_MODERN.into());
     }
-    let session = session_of(gateway, grant, inbound, LEGACY)?;
+    let session = session_of(inbound, LEGACY)?;
     let facts = RequestFacts::of(inbound);
     // The server has no session to end, and this is what it would say.
     if inbound.method == Method::DELETE && session.upstream.is_none() && session.hello.is_some() {
@@ -347,9 +353,9 @@ fn malformed(refused: tollbook_mcp::RejectedBody, era: Era) -> RejectedMessage {
 
 /// Whether the body is a batch and the session's version allows batches. If not, an array is
 /// rejected as a malformed message.
-fn may_batch(gateway: &Gateway, grant: &Grant, inbound: &Inbound, body: &[u8]) -> bool {
+fn may_batch(inbound: &Inbound, body: &[u8]) -> bool {
     body.trim_ascii_start().starts_with(b"[")
-        && session_of(gateway, grant, inbound, LEGACY).is_ok_and(|session| {
+        && session_of(inbound, LEGACY).is_ok_and(|session| {
             let version = session.upstream.and_then(|session| Version::of(&session.protocol));
             version.is_some_and(Version::carries_batches)
         })
@@ -400,17 +406,10 @@ fn forwardable(inbound: &HeaderMap, grant: &Grant, wire: Wire) -> Result<HeaderM
     Ok(headers)
 }
 
-fn session_of(
-    gateway: &Gateway,
-    grant: &Grant,
-    inbound: &Inbound,
-    wire: Wire,
-) -> Result<PresentedSession, Refusal> {
+fn session_of(inbound: &Inbound, wire: Wire) -> Result<PresentedSession, Refusal> {
     // The modern era has no sessions; the header is ignored there.
     if wire.era.mirrors_headers() || !inbound.headers.contains_key(SESSION_ID) {
         return Ok(PresentedSession::default());
     }
-    let text = inbound.header(&SESSION_ID).unwrap_or_default();
-    let session = gateway.sessions.key.read(text, grant.id, grant.server);
-    session.ok_or(Refusal::SessionUnknown)
+    inbound.session.clone().ok_or(Refusal::SessionUnknown)
 }

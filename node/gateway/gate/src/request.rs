@@ -31,7 +31,7 @@ use crate::decide::steps::Candidates;
 use crate::forward::{self, opens_notices};
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
-use crate::inbound::Inbound;
+use crate::inbound::{Inbound, SESSION_ID};
 use crate::issuers::JwtRejection;
 use crate::limits::Share;
 use crate::read::{self, Received, RejectedMessage};
@@ -53,6 +53,9 @@ pub(crate) async fn handle(
     if let Some(client) = inbound.hook {
         return Box::pin(hook::handle(gateway, &grant, client, *inbound, answer)).await;
     }
+    let session_id = inbound.header(&SESSION_ID);
+    inbound.session =
+        session_id.and_then(|id| gateway.sessions.key.read(id, grant.id, grant.server));
     if let Some(other) = owning_node(gateway, &grant, &inbound).await {
         return Box::pin(pass_on(gateway, &grant, other, *inbound, None, answer)).await;
     }

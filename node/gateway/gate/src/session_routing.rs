@@ -40,7 +40,7 @@ use crate::answer::reply::{Reply, ResponseSender};
 use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
-use crate::inbound::{Inbound, SESSION_ID};
+use crate::inbound::Inbound;
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
 
@@ -149,10 +149,9 @@ fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<Routing
     if version.is_some_and(|version| version.era() == Era::Modern) {
         return None;
     }
-    let session = inbound.header(&SESSION_ID)?;
-    let session = gateway.sessions.key.open(session, grant.id, grant.server)?;
+    let session = inbound.session.as_ref()?.upstream.as_ref()?;
     if let Some(owner) = session.owner {
-        let key = RequestKey::new(grant.id, &session, "");
+        let key = RequestKey::new(grant.id, session, "");
         return gateway
             .sessions
             .held
@@ -162,7 +161,7 @@ fn sought(gateway: &Gateway, grant: &Grant, inbound: &Inbound) -> Option<Routing
     }
     let last = inbound.headers.get(LAST_EVENT_ID);
     let last = if inbound.method == Method::GET { last } else { None };
-    let last = last_event(grant.id, &session, last)?;
+    let last = last_event(grant.id, session, last)?;
     let is_known = gateway.sessions.owed.after(&last).is_some();
     (!is_known).then_some(RoutingTarget::Follower(last))
 }
