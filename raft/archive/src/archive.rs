@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollbook_audit::next_frame;
+use tollbook_audit::{FrameView, next_frame};
 
 use crate::compression;
 use crate::error::{ArchiveError, ObjectFault, ObjectProblem, note_problem};
@@ -54,7 +54,16 @@ pub(crate) struct FilePosition {
 
 impl FrameEnd {
     /// The end of these bytes, if they are intact frames that continue `from` and each other.
-    pub(crate) fn after(mut from: Option<Self>, mut bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn after(from: Option<Self>, bytes: &[u8]) -> Option<Self> {
+        Self::visiting(from, bytes, |_| {})
+    }
+
+    /// The same, showing each frame once it is checked.
+    pub(crate) fn visiting(
+        mut from: Option<Self>,
+        mut bytes: &[u8],
+        mut visit: impl FnMut(&FrameView<'_>),
+    ) -> Option<Self> {
         loop {
             let frame = next_frame(bytes).ok()??;
             let header = frame.header;
@@ -64,6 +73,7 @@ impl FrameEnd {
             }) {
                 return None;
             }
+            visit(&frame);
             from = Some(Self {
                 next: header.first_index.checked_add(header.count.into())?,
                 hash: Some(frame.hash),

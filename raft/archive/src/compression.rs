@@ -19,9 +19,18 @@ pub(crate) fn compress(bytes: &[u8]) -> Result<Vec<u8>, ArchiveError> {
 
 /// Replaces the content of a buffer.
 pub(crate) fn compress_into(bytes: &[u8], buffer: &mut Vec<u8>) -> Result<(), ArchiveError> {
+    compress_at(LEVEL, bytes, buffer)
+}
+
+/// The same for ciphertext, which does not shrink. The lowest level stores it in raw blocks.
+pub(crate) fn wrap_into(bytes: &[u8], buffer: &mut Vec<u8>) -> Result<(), ArchiveError> {
+    compress_at(zstd::zstd_safe::min_c_level(), bytes, buffer)
+}
+
+fn compress_at(level: i32, bytes: &[u8], buffer: &mut Vec<u8>) -> Result<(), ArchiveError> {
     buffer.clear();
     buffer.reserve(zstd::zstd_safe::compress_bound(bytes.len()));
-    let compressed = zstd::bulk::Compressor::new(LEVEL).and_then(|mut compressor| {
+    let compressed = zstd::bulk::Compressor::new(level).and_then(|mut compressor| {
         compressor.set_parameter(CParameter::ChecksumFlag(true))?;
         compressor.compress_to_buffer(bytes, buffer).map(drop)
     });

@@ -5,6 +5,7 @@
 //! overlap, and the archive itself says where the next one continues.
 
 mod day_keys;
+mod found;
 mod payloads;
 mod points;
 mod shards;
@@ -20,6 +21,7 @@ use tollbook_audit::{Micros, layout as local};
 use tollbook_state::codec;
 
 pub use self::day_keys::{DayKeyChanges, DayKeyWriter, StateRows};
+use self::found::FoundPayloads;
 use self::payloads::PayloadPosition;
 pub use self::points::PointWriter;
 use crate::archive::FrameEnd;
@@ -66,6 +68,7 @@ impl std::fmt::Debug for PartBuffers {
 pub struct Uploader {
     writer: ArchiveWriter,
     payloads: Option<PayloadPosition>,
+    found_payloads: FoundPayloads,
     record_buffers: PartBuffers,
     payload_buffers: PartBuffers,
     /// The size of the last checkpoint that this uploader has stored.
@@ -84,6 +87,7 @@ impl Uploader {
         Self {
             writer,
             payloads: None,
+            found_payloads: FoundPayloads::default(),
             record_buffers: PartBuffers::default(),
             payload_buffers: PartBuffers::default(),
             checkpoint: 0,
@@ -194,7 +198,7 @@ impl Uploader {
         let PartBuffers { bytes, compressed } = &mut self.record_buffers;
         read_into(bytes, &path, at.offset).map_err(ArchiveError::at(&path))?;
         bytes.truncate(whole_frames(bytes, size));
-        let end = FrameEnd::after(Some(at.end), bytes);
+        let end = FrameEnd::visiting(Some(at.end), bytes, |frame| self.found_payloads.note(frame));
         let end = end.ok_or(ArchiveError::LocalRecord(at.end.next))?;
         let key = ArchivedFile::Segment(at.segment).part_key(&self.writer.archive().log, at.offset);
         compress_into(bytes, compressed)?;

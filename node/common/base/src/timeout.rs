@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn work_that_ends_at_once_needs_no_runtime() {
-        let mut context = Context::from_waker(std::task::Waker::noop());
+        let mut context = Context::from_waker(Waker::noop());
         let polled = pin!(timeout(Duration::ZERO, async { 7 })).poll(&mut context);
         assert_eq!(polled, Poll::Ready(Ok(7)));
     }
@@ -196,6 +196,6 @@ mod tests {
         let mut waiting = Box::pin(timed_out_after(Instant::now(), 5));
         let cut_short = timeout(Duration::from_secs(1), &mut waiting);
         assert_eq!(with_one_timer(pin!(cut_short)).await, Err(TimedOut));
-        assert_eq!(tokio::spawn(waiting).await.unwrap(), 5);
+        assert_eq!(tokio::runtime::Handle::current().spawn(waiting).await.unwrap(), 5);
     }
 }

@@ -37,9 +37,7 @@ const FILE: &str = "counts-1.json";
 const READ_EVERY: Duration = Duration::from_millis(250);
 /// After a crash, at most this many records are counted again.
 const SAVE_EVERY_RECORDS: u64 = 2_000_000;
-/// The number of records to read before locking and updating the counts. More would not stay in the
-/// processor's cache.
-const TURN_RECORDS: usize = 32;
+const STOP_CHECKED_EVERY_RECORDS: u64 = 256;
 /// The maximum number of calls in one line of a live view.
 const RECENT_MAX: usize = 10;
 /// The most hook calls that wait for their result. Older ones stay counted as not reported.
@@ -185,6 +183,7 @@ pub async fn keep_up(audit_log: Arc<AuditLog>, counts: Arc<Mutex<Counts>>) {
             audit_log: &audit_log,
             counts: &counts,
             saved: 0,
+            reader: None,
         };
         counter.load();
         let mut had_error = false;
@@ -209,6 +208,8 @@ struct AuditLogCounter<'a> {
     file: PathBuf,
     /// How many records the file covers.
     saved: u64,
+    /// Stays open between rounds, so that no frame is searched for or checked again.
+    reader: Option<Records>,
 }
 
 impl AuditLogCounter<'_> {
@@ -280,41 +281,44 @@ impl AuditLogCounter<'_> {
         if (!reach.whole && next < reach.from) || next >= self.size() {
             return Ok(());
         }
-        let mut records = if next == 0 {
-            Records::since(&log, self.oldest())?
-        } else {
-            Records::open(&log, next)?
+        let mut records = match self.reader.take() {
+            Some(records) => records,
+            None if next == 0 => Records::since(&log, self.oldest())?,
+            None => Records::open(&log, next)?,
         };
-        while !self.audit_log.gateway.health.stopping.is_cancelled() {
-            let read: Vec<_> = records.by_ref().take(TURN_RECORDS).collect::<Result<_, _>>()?;
-            let calls = read.iter().filter(|(_, record)| is_of_call(record));
-            let calls = calls.filter_map(|(index, it)| Some((*index, CountedFields::of(it)?)));
-            let calls: Vec<_> = calls.collect();
-            let denied: u64 = read.iter().filter_map(|(_, it)| denied_connections(it)).sum();
-            let decisions = read.iter().filter_map(|(at, it)| LoggedDecision::of(*at, it));
-            let decisions: Vec<_> = decisions.collect();
-            let mut counts = self.counts.lock();
-            if let Some((first, record)) = read.first()
-                && (*first > counts.next || counts.last_used_from.is_none())
-            {
-                let time = serde_json::from_slice::<RecordTime>(record);
-                counts.last_used_from = time.ok().map(|it| it.t);
-            }
-            for (id, decision) in decisions {
-                counts.decisions.add(id, decision);
-            }
-            counts.next = read.last().map_or(counts.next, |(last, _)| last + 1);
-            counts.denied_connections = counts.denied_connections.saturating_add(denied);
-            for (index, fields) in calls {
-                counts.add(index, fields);
-            }
-            drop(counts);
-            self.save(SAVE_EVERY_RECORDS);
-            if read.len() < TURN_RECORDS {
-                break;
+        let mut has_read = false;
+        while let Some(record) = records.next_borrowed()? {
+            has_read = true;
+            self.count(record.index, record.bytes);
+            if record.index.is_multiple_of(STOP_CHECKED_EVERY_RECORDS) {
+                self.save(SAVE_EVERY_RECORDS);
+                if self.audit_log.gateway.health.stopping.is_cancelled() {
+                    break;
+                }
             }
         }
+        // A reader that finds none of the new records may have a file that has been replaced.
+        self.reader = has_read.then_some(records);
         Ok(())
+    }
+
+    fn count(&self, index: u64, record: &[u8]) {
+        let call = if is_of_call(record) { CountedFields::of(record) } else { None };
+        let denied = denied_connections(record).unwrap_or(0);
+        let decision = LoggedDecision::of(index, record);
+        let mut counts = self.counts.lock();
+        if index > counts.next || counts.last_used_from.is_none() {
+            let time = serde_json::from_slice::<RecordTime>(record);
+            counts.last_used_from = time.ok().map(|it| it.t);
+        }
+        if let Some((id, decision)) = decision {
+            counts.decisions.add(id, decision);
+        }
+        counts.next = index + 1;
+        counts.denied_connections = counts.denied_connections.saturating_add(denied);
+        if let Some(call) = call {
+            counts.add(index, call);
+        }
     }
 }
 

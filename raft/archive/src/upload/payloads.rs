@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use tollbook_audit::dir::{self, Records};
-use tollbook_audit::payload::{
-    PayloadFiles, PayloadRef, expired_before, payload_files, reference_in,
-};
+use tollbook_audit::payload::{PayloadFiles, PayloadRef, expired_before, payload_files};
 
 use super::{PartBuffers, UploadSource, Uploader};
 use crate::archive::Archive;
-use crate::compression::compress_into;
+use crate::compression::wrap_into;
 use crate::error::ArchiveError;
 use crate::layout::{ArchivedFile, FileKind, PART_BYTES_MAX};
 use crate::required::time_of;
@@ -90,7 +88,7 @@ impl PendingPayloads<'_> {
             let length = self.bytes.len().min(usize::try_from(PART_BYTES_MAX).unwrap_or(0));
             let log = &self.writer.archive().log;
             let key = ArchivedFile::Payloads(self.at.file).part_key(log, self.at.offset);
-            compress_into(self.bytes.get(..length).unwrap_or_default(), &mut self.compressed)?;
+            wrap_into(self.bytes.get(..length).unwrap_or_default(), &mut self.compressed)?;
             if !self.writer.create_locked(&key, &self.compressed, self.lock()?)? {
                 return Err(ArchiveError::OtherWriter);
             }
@@ -130,24 +128,22 @@ impl Uploader {
         let from = at.record.max(expired_before(source.data));
         let from = from.max(local.first().copied().unwrap_or(0));
         let mut files = PayloadFiles::open(source.data);
-        let mut next = from;
+        let end = self.writer.size().max(from);
         let mut damaged = None;
-        let mut records = open_records(source, from)?;
-        while next < self.writer.size() {
-            let record = records.next().and_then(Result::ok);
-            let (index, record) = record.ok_or(ArchiveError::LocalRecord(next))?;
-            if let Some(payload) = reference_in(&record).filter(|it| !pending.has(it)) {
-                let bytes = files.read(index, &payload);
-                if bytes.is_err_and(|it| it.is_damage()) && pending.at.waits < REPAIR_WAITS_MAX {
-                    damaged = Some(index);
-                    break;
-                }
-                pending.add(index, &payload, bytes.unwrap_or_default())?;
+        for found in std::mem::take(&mut self.found_payloads).into_range(source.data, from..end)? {
+            let (index, payload) = found?;
+            if pending.has(&payload) {
+                continue;
             }
-            next = index + 1;
+            let bytes = files.read(index, &payload);
+            if bytes.is_err_and(|it| it.is_damage()) && pending.at.waits < REPAIR_WAITS_MAX {
+                damaged = Some(index);
+                break;
+            }
+            pending.add(index, &payload, bytes.unwrap_or_default())?;
         }
         pending.upload(0)?;
-        pending.at.record = next;
+        pending.at.record = damaged.unwrap_or(end);
         pending.at.waits += u32::from(damaged.is_some());
         self.payloads = Some(pending.at);
         if pending.newest > 0 {

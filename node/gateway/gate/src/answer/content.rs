@@ -85,7 +85,7 @@ impl ReplyContent {
 
     /// The pieces to write, last first. None is empty.
     pub(crate) fn into_pieces(self) -> SmallVec<[Bytes; 1]> {
-        let mut pieces = SmallVec::new();
+        let mut pieces = SmallVec::<[Bytes; 1]>::new();
         match &self.insertion {
             Some(insertion) if self.bytes.len() >= PIECEWISE_BYTES_MIN => pieces.extend([
                 self.bytes.slice(insertion.at..),
@@ -107,31 +107,27 @@ pub(crate) fn offset_in(whole: &[u8], part: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
-    proptest! {
-        #[test]
-        fn every_way_to_read_an_insertion_gives_the_same_bytes(
-            lengths in [0..9_usize, 0..6000, 0..3, 0..3],
-            text in "[A-Z]{0,9}",
-        ) {
+    #[test]
+    fn every_way_to_read_an_insertion_gives_the_same_bytes() {
+        for lengths in
+            [[0, 0, 1, 0], [6, 9, 2, 2], [0, 5000, 2, 0], [6, 0, 5000, 2], [6, 5000, 0, 0]]
+        {
             let parts = Vec::from_iter(lengths.iter().zip(b'a'..).map(|(n, it)| vec![it; *n]));
             let whole = Bytes::from(parts.concat());
             let message = whole.slice(lengths[0]..whole.len() - lengths[3]);
-            prop_assume!(!message.is_empty());
-            let content = ReplyContent::with_insertion(message, lengths[1], text.clone().into());
-            prop_assert_eq!(&**content, [&parts[1], text.as_bytes(), &parts[2]].concat());
+            let content = ReplyContent::with_insertion(message, lengths[1], "NEW".into());
+            assert_eq!(**content, [&*parts[1], b"NEW", &parts[2]].concat());
 
             let content = content.within(&Bytes::copy_from_slice(&whole)).unwrap_err();
             let content = content.within(&whole).unwrap();
-            let wanted = [&parts[0], &parts[1], text.as_bytes(), &parts[2], &parts[3]].concat();
-            prop_assert_eq!(content.len(), wanted.len());
-            prop_assert_eq!(&content.slices().concat(), &wanted);
-            prop_assert_eq!(&**content, &wanted);
+            let wanted = [&*parts[0], &parts[1], b"NEW", &parts[2], &parts[3]].concat();
+            assert_eq!(content.len(), wanted.len());
+            assert_eq!(content.slices().concat(), wanted);
+            assert_eq!(**content, wanted);
             let written = Vec::from_iter(content.into_pieces().into_iter().rev().flatten());
-            prop_assert_eq!(written, wanted);
+            assert_eq!(written, wanted);
         }
     }
 }

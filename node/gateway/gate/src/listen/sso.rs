@@ -172,7 +172,9 @@ impl SsoEndpoint {
         } else {
             let task = gateway.tasks.spawn_on((self.routes)(head, body), &gateway.places.elsewhere);
             match task.await.map(Response::into_parts) {
-                Ok((head, body)) => Reply { status: head.status, headers: head.headers, body },
+                Ok((head, body)) => {
+                    Reply { status: head.status, headers: head.headers, body: body.into() }
+                }
                 Err(_panicked) => Reply::empty(StatusCode::INTERNAL_SERVER_ERROR),
             }
         };
