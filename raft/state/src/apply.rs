@@ -25,6 +25,7 @@ use crate::{State, codec, limits};
 
 /// Room for an intent, which is the larger of a call's records.
 const USUAL_RECORD_BYTES: usize = 2048;
+const USUAL_ROWS_PER_COMMAND: usize = 4;
 
 /// The content of a Raft entry.
 #[derive(Clone, Debug)]
@@ -131,6 +132,7 @@ impl State {
             return;
         }
         let Batch { place, commands } = batch;
+        entry.dirty.reserve(commands.len().saturating_mul(USUAL_ROWS_PER_COMMAND));
         entry.pending.expect_bytes(commands.len().saturating_mul(USUAL_RECORD_BYTES));
         let results = commands
             .into_iter()
@@ -390,14 +392,14 @@ impl State {
     fn effects(&mut self, mut entry: Entry) -> Effects {
         let frames = entry.take_frames();
         let writes = self.take_writes(&mut entry);
-        for row in entry.dirty.iter() {
+        for row in entry.dirty.in_any_order() {
             row.add_topics(self, &mut entry.changed);
         }
         let changes_configuration =
-            entry.has_admin_record || !entry.dirty.iter().all(Row::is_of_usage);
+            entry.has_admin_record || !entry.dirty.in_any_order().all(Row::is_of_usage);
         Effects {
             changes_configuration,
-            changes_holders: entry.dirty.iter().any(|row| matches!(row, Row::Holder(_))),
+            changes_holders: entry.dirty.in_any_order().any(|row| matches!(row, Row::Holder(_))),
             t: entry.t,
             writes,
             frames,

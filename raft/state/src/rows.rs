@@ -24,7 +24,8 @@ pub(crate) use self::encoding::RowCodec;
 pub use self::kinds::RowKind;
 pub(crate) use self::list::{Row, row};
 pub(crate) use self::marking::{
-    DefaultRow, GroupedRows, InlineRows, MarkedRows, OptionalRow, Rows, mark_computed,
+    DefaultRow, GroupedRows, InlineRows, MarkedRows, OptionalRow, RowMap, Rows, StoredVersion,
+    mark_computed, sorted,
 };
 pub use self::oauth::{RenewalLease, SignIn, SignInRules};
 use crate::codec::{CodecError, decode, encode};

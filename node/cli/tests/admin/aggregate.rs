@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::{Value, json};
 
-use tollbook_kit::{assert_has, eventually};
+use tollbook_kit::{assert_has, eventually, mock};
 
-use crate::tools::fixture::{Agent, ClusterFixture, message_in, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, content, message_in, result, tool};
 
 const ALL: &str = "mcp/";
 const SEARCH: &str = "mcp/~search/";
@@ -115,4 +115,39 @@ fn clients_on_three_nodes_share_one_limit_in_all_three_ways_and_none_passes_afte
         assert!(output.status.success(), "{output:?}");
     };
     assert_eq!(count(&after_revoking, &revoke), 0);
+}
+
+#[test]
+fn a_grant_that_was_resolved_earlier_stops_when_it_expires() {
+    let fixture = fixture(1);
+    let agent = fixture.granted("ann --policy open --server shop --expires 1h");
+    // No admission checks a ping, and no entry is applied when the time is up.
+    let pings = |path: &str| agent.to(path).ask("ping", &json!({})).starts_with("HTTP/1.1 200");
+    assert!(pings(ALL) && pings("mcp/shop/"));
+    fixture.run("grant extend ann --expires 3s", 0);
+    eventually(|| (!pings(ALL) && !pings("mcp/shop/")).then_some(()));
+}
+
+#[test]
+fn a_large_result_gets_its_labels_however_its_server_frames_it() {
+    let fixture = ClusterFixture::of(1, "");
+    let server = fixture.server("s", &[json!([tool("x", "")])]);
+    let agent = fixture.agent("s", &json!({"x": {"labels": ["private"]}})).to(ALL);
+    let mut message = result(&content(&"a \"long\" text ".repeat(900)));
+    let sent = message.to_string();
+    message["result"]["_meta"] = json!({"tollbook/labels": ["private"]});
+    for (kind, body) in [
+        ("application/json", sent.clone()),
+        ("text/event-stream", format!("event: message\r\ndata: {sent}\r\n\r\n")),
+        ("text/event-stream", format!("data:{sent}\nid: 7\n\n")),
+        ("text/event-stream", format!("data: {}\n\n", sent.replacen(',', ",\ndata: ", 1))),
+    ] {
+        server.lock().answer = mock::response(200, "", &body).replacen("application/json", kind, 1);
+        let answer = agent.call("s_x", &json!({}));
+        let (_, delivered) = answer.split_once("\r\n\r\n").unwrap();
+        let data = delivered.lines().filter_map(|line| line.strip_prefix("data:"));
+        let data = if kind == "application/json" { delivered.to_owned() } else { data.collect() };
+        assert_eq!(serde_json::from_str::<Value>(&data).unwrap(), message, "{body:.40}");
+        assert_eq!(delivered.contains("id: s:7"), body.contains("id: 7"));
+    }
 }

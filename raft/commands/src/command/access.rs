@@ -22,7 +22,7 @@ pub enum AccessCommand {
 }
 
 /// Access that has been taken away. Its encoding is a key: append variants, never reorder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RemovedAccess {
     /// A grant, by its name.
     Grant(String),

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use super::{CallId, Handle, SetHolder};
 
 /// The kinds of [`HookFact`]. Each has its own limits. Append variants, never reorder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum HookFactKind {
     Workspace,
     Call,
@@ -16,7 +16,7 @@ pub enum HookFactKind {
 }
 
 /// Identifies a fact among those of one user or grant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HookKey {
     pub kind: HookFactKind,
     pub holder: SetHolder,

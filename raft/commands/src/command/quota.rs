@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 use super::{GrantId, Micros, Scope, ServerId, Window};
 
 /// The grant, policy, server or user whose calls a counter counts.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Account {
     Grant(GrantId),
     /// A policy by its name, so that an edit resets nothing.
@@ -33,7 +33,7 @@ impl Account {
 
 /// Identifies a counter in one window. Ordered by the window's end, so that expired counters come
 /// first.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CounterKey {
     /// First microsecond after the window.
     #[serde(with = "crate::times::micros")]

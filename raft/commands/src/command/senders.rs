@@ -50,7 +50,7 @@ pub struct SenderBinding {
 }
 
 /// Identifies a proof of possession (RFC 9449). Both fields follow from its signed content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UsedProof {
     /// When the proof expires, and can be garbage-collected.
     #[serde(with = "crate::times::micros")]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::GrantId;
 
 /// A caller of one server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallerKey {
     pub grant: GrantId,
     /// A hash of the client's session or, for a client without one, of the node.

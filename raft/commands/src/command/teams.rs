@@ -70,7 +70,7 @@ impl TeamCommand {
 }
 
 /// A mark that a policy declares.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PolicyMark {
     pub policy: String,
     pub mark: String,
@@ -81,7 +81,7 @@ pub struct PolicyMark {
 pub type FormerNamespaces = BTreeMap<Option<String>, u64>;
 
 /// An object that can belong to a team. Append variants, never reorder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TeamObject {
     Server(ServerId),
     Policy(String),
@@ -92,7 +92,7 @@ pub enum TeamObject {
 }
 
 /// The servers that a guardrail applies to. Append variants, never reorder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum GuardrailScope {
     All,
     Team(String),

@@ -105,7 +105,7 @@ pub enum ToolCommand {
 }
 
 /// A part of what a server lists that has a first list of its own. Append variants, never reorder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ListScope {
     Instructions,
     Skills,

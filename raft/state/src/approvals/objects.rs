@@ -19,7 +19,7 @@ use crate::codec::encode;
 use crate::command::{
     GrantId, GuardrailScope, LockId, Micros, ReachOrigin, ServerId, SetHolder, TeamObject,
 };
-use crate::rows::Row;
+use crate::rows::{MarkedRows, Row};
 use crate::{Grant, State, StoredLock};
 
 /// Separates a guardrail's name from a place. No name has a space.
@@ -76,13 +76,9 @@ fn digest(value: &impl Serialize) -> ObjectDigest {
 /// The objects that differ between two states, given the rows that may. It also has what stops
 /// restricting calls without a change of its own row: a guardrail that no longer covers a server,
 /// and a lock whose server or grant has ended.
-pub(crate) fn changed(
-    before: &State,
-    after: &State,
-    rows: &BTreeSet<Row>,
-) -> BTreeSet<NamedObject> {
+pub(crate) fn changed(before: &State, after: &State, rows: &MarkedRows) -> BTreeSet<NamedObject> {
     let mut objects = BTreeSet::new();
-    for row in rows {
+    for row in rows.in_any_order() {
         objects.extend(before.objects_in(row));
         objects.extend(after.objects_in(row));
     }
@@ -111,7 +107,7 @@ pub(crate) fn changed(
         let place = [SERVER_PLACE, &server.name].concat();
         objects.extend(lost.map(|policy| NamedObject::guardrail_at(&policy.name, &place)));
     }
-    if !servers.is_empty() || rows.iter().any(|row| matches!(row, Row::Grant(_))) {
+    if !servers.is_empty() || rows.in_any_order().any(|row| matches!(row, Row::Grant(_))) {
         let locks = before.locks.active(before.now()).map(|lock| lock.terms.id);
         let idle =
             locks.filter(|id| before.is_lock_effective(*id) && !after.is_lock_effective(*id));

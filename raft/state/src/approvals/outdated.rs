@@ -8,7 +8,7 @@ use super::terms::OutdatedPart;
 use crate::approvals::calls::RequestTable;
 use crate::audit::entry::Entry;
 use crate::command::{GrantId, RELEASE_1_2, TeamObject};
-use crate::rows::Row;
+use crate::rows::{MarkedRows, Row};
 use crate::table::KeyTable;
 use crate::{ApprovalRequest, ApprovalStatus, State};
 
@@ -76,12 +76,12 @@ impl State {
 
     /// `None` if any request may depend on these rows.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`is_current` reads only these rows")]
-    fn dependent_requests(&self, rows: &BTreeSet<Row>) -> Option<Vec<&ApprovalRequest>> {
+    fn dependent_requests(&self, rows: &MarkedRows) -> Option<Vec<&ApprovalRequest>> {
         // Roles, names and marks decide only whether the votes still count.
         let voted = self.requests.voted.iter();
         let mut found = Vec::from_iter(voted.filter_map(|id| self.requests.get(id)));
         let mut objects = BTreeSet::new();
-        for row in rows {
+        for row in rows.sorted() {
             objects.insert(match row {
                 Row::Grant(grant) => {
                     found.extend(self.requests.of_grant(*grant));
@@ -122,7 +122,8 @@ impl State {
             return;
         }
         // A request stores only one digest of its target, so the change tells which part differs.
-        let is_of_credential = entry.dirty.iter().any(|row| matches!(row, Row::Credential(_)));
+        let is_of_credential =
+            entry.dirty.in_any_order().any(|row| matches!(row, Row::Credential(_)));
         for request in requests {
             let reason = match self.outdated_part(&request) {
                 Some(OutdatedPart::Grant) => "its grant was revoked or has expired",

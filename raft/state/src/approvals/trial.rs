@@ -66,7 +66,7 @@ impl<'a> ChangeTrial<'a> {
         }
         let is_void =
             |id| self.state.requests.get(id).is_some_and(|it| it.status == ApprovalStatus::Void);
-        let of_calls = step.entry.dirty.iter().filter_map(|row| {
+        let of_calls = step.entry.dirty.sorted().into_iter().filter_map(|row| {
             let Row::Request(id) = row else {
                 return None;
             };

@@ -51,7 +51,7 @@ impl RowTracker {
         if let Some(changed) = &mut self.changed {
             changed.has_news |= entry.has_admin_record;
         }
-        entry.dirty.iter().for_each(|row| self.note(row));
+        entry.dirty.in_any_order().for_each(|row| self.note(row));
         self.has_unwritten_rows = true;
     }
 

@@ -7,14 +7,14 @@
 //!
 //! The audit log has a hash of all writes. So the rules and limits here are part of its format.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::State;
 use crate::audit::entry::Entry;
 use crate::command::RELEASE_2_0;
 use crate::effects::Write;
-use crate::rows::Row;
-use crate::table::InlineTable;
+use crate::rows::{Row, RowMap, StoredVersion, sorted};
 
 /// Writing more rows at once would delay calls.
 const UNWRITTEN_ROWS_MAX: usize = 1024;
@@ -24,16 +24,9 @@ const UNWRITTEN_ENTRIES_MAX: usize = 256;
 /// The rows that have changed since an entry last wrote any.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnwrittenRows {
-    rows: InlineTable<Row, StoredVersion>,
+    /// A row that was created and is deleted again needs no write.
+    rows: Arc<RowMap<StoredVersion>>,
     entries: usize,
-}
-
-/// What the store has of an unwritten row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StoredVersion {
-    /// Nothing, because the row was created since. If it is deleted again, no write is needed.
-    Absent,
-    MayExist,
 }
 
 /// States with the same rows are equal, whether or not they have written them.
@@ -52,8 +45,9 @@ impl State {
         }
         self.tracker.note_entry(entry);
         let earlier = core::mem::take(&mut self.unwritten).rows;
-        let earlier = earlier.keys().filter(|row| !entry.dirty.contains(row));
-        let mut writes = self.encode_rows(earlier.chain(entry.dirty.iter()));
+        let mut rows = sorted(earlier.keys().filter(|row| !entry.dirty.contains(row)));
+        rows.append(&mut entry.dirty.sorted());
+        let mut writes = self.encode_rows(&rows);
         writes.append(&mut entry.disk_writes);
         self.digest_writes(&mut writes);
         let mut all = core::mem::take(&mut entry.writes_before_seal);
@@ -65,7 +59,7 @@ impl State {
     pub(crate) fn write_earlier_rows(&mut self, entry: &mut Entry) {
         let earlier = core::mem::take(&mut self.unwritten).rows;
         if !earlier.is_empty() {
-            let mut writes = self.encode_rows(earlier.keys());
+            let mut writes = self.encode_rows(&sorted(earlier.keys()));
             self.digest_writes(&mut writes);
             entry.writes_before_seal.append(&mut writes);
         }
@@ -84,25 +78,19 @@ impl State {
 
     fn collect_rows(&mut self, entry: &Entry) {
         self.unwritten.entries = self.unwritten.entries.saturating_add(1);
-        for row in entry.dirty.iter() {
+        for (row, before_entry) in entry.dirty.with_stored_versions() {
             let known = self.unwritten.rows.get(row).copied();
             self.tracker.note_unwritten(row, known.is_some());
-            let stored = known.unwrap_or_else(|| {
-                if entry.dirty.is_created(row) {
-                    StoredVersion::Absent
-                } else {
-                    StoredVersion::MayExist
-                }
-            });
+            let stored = known.unwrap_or(before_entry);
             if stored == StoredVersion::Absent && !row.exists(self) {
-                self.unwritten.rows.remove(row);
+                Arc::make_mut(&mut self.unwritten.rows).remove(row);
             } else if known.is_none() {
-                self.unwritten.rows.insert(row.clone(), stored);
+                Arc::make_mut(&mut self.unwritten.rows).insert(row.clone(), stored);
             }
         }
     }
 
-    fn encode_rows<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Vec<Write> {
-        rows.map(|row| (row.key(), row.value(self))).collect()
+    fn encode_rows(&self, rows: &[&Row]) -> Vec<Write> {
+        rows.iter().map(|row| (row.key(), row.value(self))).collect()
     }
 }

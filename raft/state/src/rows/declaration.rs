@@ -4,6 +4,7 @@
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use core::fmt::Debug;
+use core::hash::Hash;
 
 use super::encoding::RowCodec;
 use super::kinds::RowKind;
@@ -89,7 +90,7 @@ const USUAL_KEY_BYTES: usize = 96;
 
 /// Implemented by [`table!`].
 pub(crate) trait DeclaredTable {
-    type Key: Clone + Debug + Ord + Send + Sync + 'static;
+    type Key: Clone + Debug + Hash + Ord + Send + Sync + 'static;
     type Value: Clone + Debug + PartialEq + Send + Sync + 'static;
     const PREFIX: &[u8];
     const KIND: RowKind;

@@ -34,7 +34,7 @@ macro_rules! tables {
         )*
 
         /// Identifies one row, which need not exist. A table of one row has the key `()`.
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub(crate) enum Row {
             $($name(<row::$name as DeclaredTable>::Key),)*
         }

@@ -6,7 +6,6 @@
 //! writes. So which rows a command marks is part of the stored format.
 
 use alloc::borrow::{Cow, ToOwned};
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -14,41 +13,72 @@ use core::fmt::Debug;
 use core::marker::PhantomData;
 use core::ops::{Deref, RangeBounds};
 
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
 use super::declaration::{DeclaredTable, StoredRows};
 use super::list::NamedTable;
 use super::list::Row;
 use crate::audit::entry::Entry;
 use crate::table::{InlineTable, StateTable, ValueSlot};
 
-/// The rows that an entry has changed, in the order in which they are written.
+/// A call marks a dozen rows, and hashing their keys costs less than comparing them. The map's
+/// order differs between builds and platforms, so nothing may depend on it.
+pub(crate) type RowMap<V> = HashMap<Row, V, FixedState>;
+
+/// The rows that an entry has changed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MarkedRows {
-    rows: BTreeSet<Row>,
-    created: BTreeSet<Row>,
+pub(crate) struct MarkedRows(RowMap<StoredVersion>);
+
+/// What was stored of a row before it was marked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoredVersion {
+    /// Nothing, because the row was created since.
+    Absent,
+    MayExist,
 }
 
 impl MarkedRows {
     /// Every applied entry changes the meta row, which has its position and time.
     pub(crate) fn of_applied_entry() -> Self {
-        Self { rows: BTreeSet::from([Row::Meta(())]), created: BTreeSet::new() }
+        Self(RowMap::from_iter([(Row::Meta(()), StoredVersion::MayExist)]))
     }
 
-    /// Whether the row is known not to have existed before the entry.
-    pub(crate) fn is_created(&self, row: &Row) -> bool {
-        self.created.contains(row)
+    pub(crate) fn reserve(&mut self, rows: usize) {
+        self.0.reserve(rows);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn contains(&self, row: &Row) -> bool {
+        self.0.contains_key(row)
+    }
+
+    /// Only for work whose result does not depend on the order.
+    pub(crate) fn in_any_order(&self) -> impl Iterator<Item = &Row> {
+        self.0.keys()
+    }
+
+    pub(crate) fn with_stored_versions(&self) -> impl Iterator<Item = (&Row, StoredVersion)> {
+        self.0.iter().map(|(row, stored)| (row, *stored))
+    }
+
+    /// In the order in which they are written.
+    pub(crate) fn sorted(&self) -> Vec<&Row> {
+        sorted(self.0.keys())
     }
 }
 
-impl Deref for MarkedRows {
-    type Target = BTreeSet<Row>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.rows
-    }
+pub(crate) fn sorted<'r>(rows: impl Iterator<Item = &'r Row>) -> Vec<&'r Row> {
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_unstable();
+    rows
 }
 
 fn mark<T: NamedTable>(entry: &mut Entry, key: T::Key) {
-    entry.dirty.rows.insert(T::row(key));
+    entry.dirty.0.entry(T::row(key)).or_insert(StoredVersion::MayExist);
 }
 
 /// Marks a row that is put together from other fields, one of which is about to change.
@@ -89,10 +119,8 @@ impl<T: NamedTable, S: ValueSlot<T::Value>> Rows<T, S> {
     ) -> Option<T::Value> {
         let row = T::row(key.clone());
         let old = self.0.insert(key, value);
-        if old.is_none() && !entry.dirty.rows.contains(&row) {
-            entry.dirty.created.insert(row.clone());
-        }
-        entry.dirty.rows.insert(row);
+        let stored = if old.is_none() { StoredVersion::Absent } else { StoredVersion::MayExist };
+        entry.dirty.0.entry(row).or_insert(stored);
         old
     }
 

@@ -109,3 +109,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn calls_and_checkpoints_do_not_change_the_configuration_and_a_revocation_does() {
+    let mut world = World::hourly(9);
+    for command in [begin(1), end(1), Command::Seal] {
+        let effects = apply(&mut world, command);
+        assert!(!effects.changes_configuration && !effects.changes_holders);
+    }
+    let grant = intent(Vec::new()).grant;
+    let revoke = Command::GrantRevoke { actor: "ann".to_owned(), grant, expected: None };
+    assert!(apply(&mut world, revoke).changes_configuration);
+}

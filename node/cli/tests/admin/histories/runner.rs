@@ -424,7 +424,8 @@ impl History {
                 let (template, author) = ("USER request-access", Author::Centre);
                 let text = String::new();
                 let change = AppliedChange { template, author, text, is_approved: true };
-                self.keep_pending(seed, word(&own.unwrap()["id"]), change);
+                let own = own.unwrap_or_else(|| panic!("no request of {user} is pending: {all}"));
+                self.keep_pending(seed, word(&own["id"]), change);
                 self.pending
                     .iter_mut()
                     .for_each(|it| it.may_be_void |= it.change.template == template);

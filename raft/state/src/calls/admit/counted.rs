@@ -35,7 +35,8 @@ impl State {
             }
             ElementResult::Denied(_) | ElementResult::NotRun(_) => true,
         };
-        let may_lock = entry.dirty.iter().any(|row| matches!(row, Row::Denials(_) | Row::Lock(_)));
+        let may_lock =
+            entry.dirty.in_any_order().any(|row| matches!(row, Row::Denials(_) | Row::Lock(_)));
         (!may_lock && elements.iter().all(is_plain)).then_some(elements)
     }
 
