@@ -191,8 +191,13 @@ impl Generator<'_> {
             "lock" => self.field_of(&self.list("locks"), &["target"], "id")?,
             "sign_in" => self.field_of(&central("sign-ins"), &["owner"], "id")?,
             "review_row" => {
-                let rows = &self.list("access/rows")["rows"];
-                self.field_of(rows, &["kind", "server", "owner"], "row")?
+                // Without its authors' roles, the rest of a history would change nothing.
+                let is_spare = |row: &&Value| {
+                    row["kind"] != "role" || row["owner"] == "rita" || row["owner"] == "ralf"
+                };
+                let all = self.list("access/rows");
+                let rows = items(&all["rows"]).iter().filter(is_spare).cloned().collect();
+                self.field_of(&rows, &["kind", "server", "owner"], "row")?
             }
             "request" => {
                 let key = |it: &&RequestChoice<'_>| it.seed.0.to_string();
