@@ -224,8 +224,8 @@ pub(crate) fn part(
 }
 
 /// Reads the grant with this ID, if the presented credentials are valid for it and it is active.
-/// Whatever this depends on must be among `stream_access::triggers`, and every time that it compares
-/// must be in the [`Validity`] that it returns.
+/// Whatever this depends on must be among `stream_access::triggers`, and every time that it
+/// compares must be in the [`Validity`] that it returns.
 fn live<T>(
     replica: &Replica,
     id: GrantId,
