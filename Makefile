@@ -32,7 +32,7 @@ PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
 	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
 	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter evidence \
+	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter evidence paths \
 	connections advisories scale idle-streams sizing age histories restores recovery former-defaults rollback
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
@@ -258,6 +258,10 @@ evidence: toolchain #bench The auditors' commands on 30,000 and 300,000 calls, c
 	$(call programs,tollbook loadtest)
 	bench/evidence $(FORMER) $(PROGRAMS) --calls 30000
 	bench/evidence $(FORMER) $(PROGRAMS)
+
+paths: toolchain #bench Calls by stdio, hook, SSO and TLS, and denied and held ones, compared with those of FORMER=tollbook
+	$(call programs,tollbook)
+	loadtest/scale/run paths $(PROGRAMS)/tollbook $(FORMER)
 
 check-latency: toolchain #bench The time that an external check on loopback adds to a call
 	$(call programs,tollbook)

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import administration
+import paths
 import population
 import recovery
 import streams
@@ -44,7 +45,14 @@ def parse_arguments() -> argparse.Namespace:
     mode.add_argument("--seconds", type=float, default=math.inf, help="stop adding users after this time, and measure")
     mode = add_mode("recovery", recovery.__doc__, users=50_000, team_size=500)
     mode.add_argument("--points", type=int, default=2850, help="the length of the chain; default: %(default)s")
+    mode = modes.add_parser("paths", help=paths.__doc__, description=paths.__doc__)
+    mode.add_argument("tollbook", type=Path, help="the binary")
+    mode.add_argument("former", type=Path, help="the binary to compare it with")
+    mode.add_argument("--rounds", type=int, default=7, help="default: %(default)s")
+    mode.set_defaults(dir=None)
     options = parser.parse_args()
+    if options.mode == "paths":
+        return options
     if options.users < USERS_MIN:
         parser.error(f"`--users` must be at least {USERS_MIN}")
     if options.dir and options.dir.exists():
@@ -70,6 +78,8 @@ async def measure(stack: ExitStack, options: argparse.Namespace) -> None:
             (work / "archive").mkdir()
             [gateway] = start_gateways(stack, binary, work, 1, f'[archive]\nurl = "file://{work.absolute()}/archive"')
             await recovery.measure(stack, gateway, work, options.users, options.teams, options.points)
+        case "paths":
+            await paths.measure(stack, binary, options.former.absolute(), work, options.rounds)
         case "population":
             sizes = sorted({options.users, *(size for size in options.sizes if 0 < size < options.users)})
             [gateway] = start_gateways(stack, binary, work, 1)

@@ -5,6 +5,7 @@ import json
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from ssl import SSLContext
 from typing import Any, Self, cast
 
 from tollbook_kit import Failure
@@ -156,8 +157,9 @@ class Outgoing(Connection):
 class Client:
     """A pool of connections to one port. Headers are complete lines, and bodies are ASCII."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, tls: SSLContext | None = None) -> None:
         self.port = port
+        self.tls = tls
         self.host = f"127.0.0.1:{port}"
         self.idle: list[Outgoing] = []
 
@@ -167,8 +169,9 @@ class Client:
             if time.monotonic() - found.last_used < REUSE_SECONDS and not found.transport.is_closing():
                 return found
             found.transport.close()
+        loop = asyncio.get_running_loop()
         try:
-            return (await asyncio.get_running_loop().create_connection(Outgoing, "127.0.0.1", self.port))[1]
+            return (await loop.create_connection(Outgoing, "127.0.0.1", self.port, ssl=self.tls))[1]
         except OSError as error:
             raise Failure(f"cannot connect to {self.host}: {error}") from None
 
