@@ -109,7 +109,7 @@ const HEAVY: [(&str, &[&str]); 14] = [
 const SMALL: [(&str, usize); 4] = [
     ("tollbook-audit", 37),
     ("tollbook-policy", 100),
-    ("tollbook-state", 54),
+    ("tollbook-state", 56),
     ("tollbook-verify", 285),
 ];
 

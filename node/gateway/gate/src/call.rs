@@ -26,9 +26,9 @@ use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::timing::CallTiming;
 use crate::readers::Readers;
-use crate::sessions::hello::ClientHello;
+use crate::session_id::hello::ClientHello;
+use crate::session_id::{MergedCaller, Session};
 use crate::sessions::resumable::ResumableCall;
-use crate::sessions::session::{MergedCaller, Session};
 
 /// How the pipeline handles a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -46,9 +46,9 @@ use crate::grants::Grant;
 use crate::inbound::SESSION_ID;
 use crate::pinned_content::PinnedContent;
 use crate::record::ledger::{Admitted, CallOutcome};
-use crate::sessions::hello::ClientHello;
+use crate::session_id::hello::ClientHello;
+use crate::session_id::{ID_BYTES_MAX, Session};
 use crate::sessions::resumable::ResumableCall;
-use crate::sessions::session::{ID_BYTES_MAX, Session};
 
 /// The notification that completes a session's handshake.
 const BEGINS: &str = "notifications/initialized";

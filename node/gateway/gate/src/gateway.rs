@@ -64,9 +64,7 @@ pub struct Gateway {
     pub members: Members,
     /// Whether this node accepts calls.
     pub health: Arc<Health>,
-    pub(crate) grants: GrantCache,
-    /// Compiled policies.
-    pub(crate) policies: Policies,
+    pub(crate) caches: ConfigurationCaches,
     /// Reserves quota, records calls and counts rejected requests.
     pub(crate) ledger: Ledger,
     /// The pool of message parsers.
@@ -86,6 +84,13 @@ pub struct Gateway {
     pub(crate) places: CallSlots,
     /// The admission steps, for messages that are evaluated while another call is in flight.
     pub(crate) admit: Admit,
+}
+
+/// The configuration in the form in which calls use it.
+#[derive(Debug)]
+pub(crate) struct ConfigurationCaches {
+    pub(crate) grants: GrantCache,
+    pub(crate) policies: Policies,
 }
 
 /// The components from which a [`Gateway`] is built.
@@ -193,7 +198,7 @@ impl Gateway {
 
     /// The keys of the sets of known values.
     pub fn value_keys(&self) -> &ValueKeys {
-        &self.policies.keys
+        &self.caches.policies.keys
     }
 
     pub(crate) fn new(parts: GatewayParts, admit: Admit) -> Self {
@@ -224,13 +229,16 @@ impl Gateway {
         call_threads.spawn(Arc::clone(&sessions.in_flight).report_locks(replica.lock_changes()));
 
         Self {
-            policies: Policies::new(
-                committers.value_keys(),
-                Arc::new(checks),
-                Arc::clone(&health),
-                approvals,
-                Arc::clone(&servers.broker),
-            ),
+            caches: ConfigurationCaches {
+                grants: GrantCache::new(replica.clone()),
+                policies: Policies::new(
+                    committers.value_keys(),
+                    Arc::new(checks),
+                    Arc::clone(&health),
+                    approvals,
+                    Arc::clone(&servers.broker),
+                ),
+            },
             ledger: Ledger::new(
                 replica.clone(),
                 clock,
@@ -242,7 +250,6 @@ impl Gateway {
                 sso_url,
             ),
 
-            grants: GrantCache::new(replica.clone()),
             readers: Readers::new(&limits),
             metrics: Metrics::new(traces),
             places: CallSlots::new(&limits, deadlines, call_threads),
@@ -389,26 +396,26 @@ impl Gateway {
         server: tollbook_state::command::ServerId,
         name: &str,
     ) -> Option<tollbook_policy::PolicyStack> {
-        self.policies.stack(server, name).await.ok().flatten()
+        self.caches.policies.stack(server, name).await.ok().flatten()
     }
 
     /// The labels that the active policies assign, except for the policy named `policy`.
     pub async fn labels_of_other_policies(&self, policy: &str) -> BTreeSet<String> {
-        self.policies.labels_of_other_policies(policy).await
+        self.caches.policies.labels_of_other_policies(policy).await
     }
 
     pub fn checks(&self) -> &CheckClient {
-        &self.policies.checks
+        &self.caches.policies.checks
     }
 
     /// The active policies that name an external check.
     pub async fn policies_naming(&self, check: &str) -> Vec<String> {
-        self.policies.naming_check(check).await
+        self.caches.policies.naming_check(check).await
     }
 
     /// Whether any active policy captures calls, regardless of the cluster's setting.
     pub fn any_policy_captures(&self) -> bool {
-        self.policies.any_captures()
+        self.caches.policies.any_captures()
     }
 
     /// The queue of traced calls. `None` if tracing is off.
@@ -442,7 +449,7 @@ impl Gateway {
         }
         self.replica.read_copy(|state| {
             self.metrics.scrape(state, scrape);
-            self.policies.checks.scrape(state, scrape);
+            self.caches.policies.checks.scrape(state, scrape);
             self.sessions.catalog.scrape(state, self.clock.moment(), scrape);
         });
         scrape.count(&table::AGGREGATE_SESSIONS, &[], self.sessions.merged.len() as u64);

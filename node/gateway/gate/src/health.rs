@@ -43,10 +43,7 @@ pub struct Health {
     pub stopping: CancellationToken,
     /// Cancelled when a shutdown no longer waits for in-flight calls.
     pub(crate) cut: CancellationToken,
-    /// Free disk space is below the reserve.
-    disk_low: AtomicBool,
-    /// The voters that respond and are above their reserves are no quorum.
-    quorum_disk_low: AtomicBool,
+    disk: DiskSpace,
     /// The node does not listen for calls yet.
     starting: AtomicBool,
     /// The node stopped itself after an error.
@@ -64,6 +61,14 @@ pub struct Health {
     list_failures: Mutex<BTreeMap<ServerId, ListProblem>>,
     /// The accepted tools that each server's last whole list did not have.
     withdrawn_tools: Mutex<BTreeMap<ServerId, BTreeSet<String>>>,
+}
+
+#[derive(Debug, Default)]
+struct DiskSpace {
+    /// Free disk space is below the reserve.
+    is_low: AtomicBool,
+    /// The voters that respond and are above their reserves are no quorum.
+    is_low_in_quorum: AtomicBool,
 }
 
 /// What was wrong when a server was last asked for its tools.
@@ -88,8 +93,7 @@ impl Health {
             cut: CancellationToken::new(),
             list_failures: Mutex::default(),
             withdrawn_tools: Mutex::default(),
-            disk_low: AtomicBool::new(false),
-            quorum_disk_low: AtomicBool::new(false),
+            disk: DiskSpace::default(),
             starting: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             drained: AtomicBool::new(false),
@@ -181,7 +185,7 @@ impl Health {
     /// nearly full, or the wall clock has jumped relative to the Raft log's timestamps.
     pub(crate) fn check_writable(&self) -> Result<(), Refusal> {
         self.check_open()?;
-        if self.is_disk_low() || self.quorum_disk_low.load(Ordering::Relaxed) {
+        if self.is_disk_low() || self.disk.is_low_in_quorum.load(Ordering::Relaxed) {
             return Err(Refusal::DiskFull);
         }
         if self.stamps.has_jumped() { Err(Refusal::ClockJumped) } else { Ok(()) }
@@ -242,7 +246,7 @@ impl Health {
 
     /// Notes whether the disk is nearly full.
     pub fn set_disk_low(&self, low: bool) {
-        if self.disk_low.swap(low, Ordering::Relaxed) != low {
+        if self.disk.is_low.swap(low, Ordering::Relaxed) != low {
             if low {
                 tracing::warn!("the disk is nearly full; calls are rejected until space is freed");
             } else {
@@ -253,7 +257,7 @@ impl Health {
 
     /// Notes whether every quorum has a voter whose disk is nearly full.
     pub fn set_quorum_disk_low(&self, low: bool) {
-        match (self.quorum_disk_low.swap(low, Ordering::Relaxed), low) {
+        match (self.disk.is_low_in_quorum.swap(low, Ordering::Relaxed), low) {
             (false, true) => tracing::warn!(
                 "the disks of too many voters are nearly full; calls are rejected until space is \
                  freed there"
@@ -277,7 +281,7 @@ impl Health {
 
     /// Whether the disk's free space is below its reserve.
     pub fn is_disk_low(&self) -> bool {
-        self.disk_low.load(Ordering::Relaxed)
+        self.disk.is_low.load(Ordering::Relaxed)
     }
 
     /// The reasons why this node should get no calls. Empty if it is ready.
@@ -292,9 +296,9 @@ impl Health {
         if self.check_open().is_err() {
             reasons.push("draining");
         }
-        if self.disk_low.load(Ordering::Relaxed) {
+        if self.disk.is_low.load(Ordering::Relaxed) {
             reasons.push("disk_full");
-        } else if self.quorum_disk_low.load(Ordering::Relaxed) {
+        } else if self.disk.is_low_in_quorum.load(Ordering::Relaxed) {
             reasons.push("quorum_disk_full");
         }
         if self.stamps.has_jumped() {

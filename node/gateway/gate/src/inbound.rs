@@ -32,7 +32,7 @@ use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::reply::Reply;
 use crate::limits::{BodyMemory, Deadlines, Limits};
 use crate::sender::{ClientCertificate, RequestSender, SenderFault, VerifiedProof, client_address};
-use crate::sessions::session::PresentedSession;
+use crate::session_id::PresentedSession;
 use crate::tls::Tls;
 
 pub(crate) const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");

@@ -39,6 +39,7 @@ mod readers;
 mod record;
 pub mod request;
 pub mod sender;
+pub mod session_id;
 pub mod session_routing;
 pub mod sessions;
 pub mod signing;

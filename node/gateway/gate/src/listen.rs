@@ -316,7 +316,7 @@ async fn answer(
         let names = gateway.door.names();
         let page = cors::origin(request.headers(), &names);
         let received = gateway.clock.moment();
-        let named = |name: &str| gateway.grants.server_named(name);
+        let named = |name: &str| gateway.caches.grants.server_named(name);
         (page, Inbound::accept(request, path, source, received, &names, named))
     };
     let mut response = match accepted {

@@ -41,7 +41,7 @@ async fn compile_policies(gateway: Arc<Gateway>) {
     let mut changes = gateway.replica.changes(|topic| matches!(topic, Topic::Policy(_)));
     loop {
         // A policy that does not compile denies its calls, and has already been logged.
-        drop(gateway.policies.compile_all().await);
+        drop(gateway.caches.policies.compile_all().await);
         tokio::select! {
             _ = changes.next() => {}
             () = gateway.health.stopping.cancelled() => return,
@@ -62,7 +62,7 @@ async fn count_refusals(gateway: Arc<Gateway>) {
 
 async fn forget_outdated_grants(gateway: Arc<Gateway>) {
     while !gateway.health.stops_within(OUTDATED_GRANTS_FREED_EVERY).await {
-        gateway.grants.forget_outdated();
+        gateway.caches.grants.forget_outdated();
     }
 }
 

@@ -21,10 +21,10 @@ use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inbound::{Inbound, SESSION_ID};
 use crate::own_requests::CONFIRMATION;
+use crate::session_id::{PresentedSession, Session};
 use crate::session_routing;
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::last_event;
-use crate::sessions::session::{PresentedSession, Session};
 
 /// The prefix of notification methods.
 const NOTIFICATIONS: &str = "notifications/";

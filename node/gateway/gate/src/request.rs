@@ -128,7 +128,7 @@ async fn authenticate(
         let client = client_tokens::verify(&gateway.replica, key, inbound, token);
         verified = Some(client.map_err(Refusal::Unauthenticated)?);
     }
-    let grant = grants::authenticate(&gateway.grants, inbound, verified)?;
+    let grant = grants::authenticate(&gateway.caches.grants, inbound, verified)?;
     if let Ok(Some(proof)) = inbound.proof {
         Box::pin(gateway.ledger.use_proof(&grant, proof)).await?;
     }
@@ -203,7 +203,8 @@ async fn admit(
     // Evaluate again if the grant, policy or server has changed meanwhile.
     for _ in 0..gateway.limits.decisions {
         let grant = grants::refresh(&gateway.replica, grant)?;
-        let candidates = Candidates::evaluate(&gateway.policies, &grant, calls, left).await?;
+        let candidates =
+            Candidates::evaluate(&gateway.caches.policies, &grant, calls, left).await?;
         if candidates.are_all_allowed() && !grant.upstream.is_hooks() {
             // Waiting for a token to be renewed does not count against the deadline.
             admit_by = admit_by.after(forward::credentials_for(gateway, &grant, calls).await?);

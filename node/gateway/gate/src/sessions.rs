@@ -4,7 +4,6 @@ pub(crate) mod callers;
 pub(crate) mod catalog;
 pub(crate) mod eras;
 pub mod handshakes;
-pub(crate) mod hello;
 pub(crate) mod in_flight;
 pub(crate) mod list_store;
 pub(crate) mod merged;
@@ -12,7 +11,6 @@ pub(crate) mod pending;
 pub(crate) mod prepared_lists;
 pub(crate) mod resumable;
 pub(crate) mod server_stream;
-pub mod session;
 pub(crate) mod waiting;
 
 use std::sync::Arc;
@@ -20,6 +18,7 @@ use std::sync::atomic::AtomicBool;
 
 use tollbook_state::command::{GrantId, Micros};
 
+use crate::session_id::{Session, SessionKey};
 use crate::sessions::callers::Callers;
 use crate::sessions::catalog::Catalog;
 use crate::sessions::eras::ServerEras;
@@ -29,7 +28,6 @@ use crate::sessions::merged::{MergedSessions, SESSIONS_MAX};
 use crate::sessions::pending::{PENDING_REQUESTS_MAX, RecentRequests, RequestKey};
 use crate::sessions::prepared_lists::PreparedLists;
 use crate::sessions::resumable::Owed;
-use crate::sessions::session::{Session, SessionKey};
 use crate::sessions::waiting::WaitingCalls;
 use crate::wakeups::Wakeups;
 

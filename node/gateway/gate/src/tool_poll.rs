@@ -39,8 +39,8 @@ use crate::health::ListProblem;
 use crate::inbound::SESSION_ID;
 use crate::inventory::{self, ListedTool, PageExtent};
 use crate::own_requests::{own_id, own_info};
+use crate::session_id::Session;
 use crate::sessions::eras::FoundEra;
-use crate::sessions::session::Session;
 
 /// The timeout for all pages of a list, which may include starting a stdio server.
 const LIST_WITHIN: Duration = Duration::from_secs(60);

@@ -48,7 +48,7 @@ use tollbook_control::vault::{self, Vault};
 use tollbook_control::version;
 use tollbook_gate::gateway::Gateway;
 use tollbook_gate::listen::{self, CallThreads, SsoEndpoint};
-use tollbook_gate::sessions::session::SessionKey;
+use tollbook_gate::session_id::SessionKey;
 use tollbook_gate::token::TokenClass;
 use tollbook_gate::{maintenance, session_routing};
 use tollbook_identity::oauth::broker::TokenBroker;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use tollbook_audit::{hex, sha256};
 use tollbook_state::{HEAD_ROW, State, codec};
 
-use super::points::{LoadedRows, RowMap};
+use super::points::{ArchivedRows, LoadedRows};
 use super::recent::ClaimedHead;
 use super::{ArchivedState, UnpackPurpose, Unpacking};
 use crate::compression;
@@ -20,7 +20,7 @@ use crate::store::{ObjectStore, ObjectVersion};
 struct RowSnapshot {
     /// The `query` of its record.
     query: String,
-    rows: RowMap,
+    rows: ArchivedRows,
 }
 
 impl RowSnapshot {
@@ -77,7 +77,7 @@ impl Unpacking<'_> {
         &mut self,
         kind: &str,
         size: Option<u64>,
-        rows: &mut RowMap,
+        rows: &mut ArchivedRows,
     ) -> Result<Option<ArchivedState>, ArchiveError> {
         let objects = self.keys.contents(kind).rev();
         for (id, object) in objects.filter(|(id, _)| size.is_none_or(|size| size == id.size)) {

@@ -16,11 +16,11 @@ use crate::store::ObjectVersion;
 const UNREADABLE_STARTS_MAX: usize = 4;
 
 /// Rows by their keys.
-pub(super) type RowMap = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(super) type ArchivedRows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Debug)]
 pub(super) struct LoadedRows {
-    pub(super) rows: RowMap,
+    pub(super) rows: ArchivedRows,
     pub(super) state: ArchivedState,
     /// See [`super::Unpacked::secrets`].
     pub(super) secrets: Option<ArchivedState>,
@@ -32,7 +32,7 @@ pub(super) struct LoadedRows {
 struct ChainReader {
     /// `None` after the whole state.
     next: Option<PointId>,
-    rows: RowMap,
+    rows: ArchivedRows,
     shards: BTreeSet<ContentId>,
     removed_shards: BTreeSet<ContentId>,
 }
@@ -113,7 +113,7 @@ impl Unpacking<'_> {
             tell("loading the rows");
             let mut reader = ChainReader {
                 next: Some(*id),
-                rows: RowMap::new(),
+                rows: ArchivedRows::new(),
                 shards: BTreeSet::new(),
                 removed_shards: BTreeSet::new(),
             };

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use tollbook_state::command::GrantId;
 use tollbook_state::{DayKeyIndex, DiskDayKey, State, codec};
 
-use super::points::RowMap;
+use super::points::ArchivedRows;
 use super::{UnpackPurpose, Unpacking, create};
 use crate::compression;
 use crate::error::{ArchiveError, ObjectFault, note_problem};
@@ -24,7 +24,10 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 impl Unpacking<'_> {
     /// For a verification, this returns the state, which knows of its day keys but holds none.
-    pub(super) fn write_state(&mut self, mut rows: RowMap) -> Result<Option<State>, ArchiveError> {
+    pub(super) fn write_state(
+        &mut self,
+        mut rows: ArchivedRows,
+    ) -> Result<Option<State>, ArchiveError> {
         let path = self.into.join(STATE_FILE);
         // They follow the other rows, but the index among those rows is made from them.
         let mut day_keys = tempfile::tempfile_in(self.into).map_err(ArchiveError::at(self.into))?;
@@ -85,7 +88,7 @@ fn read_day_keys(
 }
 
 /// The file ends with the SHA-256 of all that precedes it.
-fn write_file(file: File, rows: &RowMap, mut day_keys: File) -> io::Result<()> {
+fn write_file(file: File, rows: &ArchivedRows, mut day_keys: File) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
     let mut hash = Sha256::new();
     let mut write = |bytes: &[u8]| {

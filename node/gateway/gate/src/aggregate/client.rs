@@ -23,7 +23,7 @@ use crate::gateway::Gateway;
 use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::{AggregatePath, Inbound};
 use crate::read::{self, RequestFacts};
-use crate::sessions::hello::ClientHello;
+use crate::session_id::hello::ClientHello;
 use crate::sessions::merged::{ClientSession, ServerSession};
 
 /// The pipeline steps that follow the rewrite. See `request.rs`.
@@ -177,7 +177,7 @@ impl AggregateClient {
     /// The part's active policy. `None`, which denies everything, if it has none or it does not
     /// compile.
     pub(super) async fn policy(&self, part: &GrantPart) -> Option<PolicyStack> {
-        let active_policy = self.gateway.policies.active_policy(&part.grant).await;
+        let active_policy = self.gateway.caches.policies.active_policy(&part.grant).await;
         active_policy.ok().flatten()
     }
 

@@ -20,11 +20,11 @@ use crate::answer::reply::Reply;
 use crate::grants::GrantPart;
 use crate::inbound::SESSION_ID;
 use crate::own_requests::own_info;
+use crate::session_id::Session;
+use crate::session_id::hello::ClientHello;
 use crate::sessions::callers::new_session_id;
 use crate::sessions::catalog::LIST_FRESH_FOR;
-use crate::sessions::hello::ClientHello;
 use crate::sessions::merged::ClientSession;
-use crate::sessions::session::Session;
 
 /// Clients truncate longer instructions, so all servers share this budget.
 const INSTRUCTIONS_BYTES_MAX: usize = 2000;

@@ -32,10 +32,10 @@ use crate::grants::{self, Grant, GrantPart};
 use crate::inbound::SESSION_ID;
 use crate::own_requests::{notification, own_id, own_info, own_request};
 use crate::read::{self, RequestFacts, RewrittenBody};
+use crate::session_id::{MergedCaller, Session};
 use crate::sessions::merged::{
     ClientSession, MergedStream, OpenedSession, SHARED_PREFIX, ServerSession,
 };
-use crate::sessions::session::{MergedCaller, Session};
 use crate::tool_poll::era_of;
 
 /// The timeout for opening a server session, which may include starting a stdio server.

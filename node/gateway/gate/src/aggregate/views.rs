@@ -59,7 +59,7 @@ pub(super) async fn views(
     let mut lists = Vec::new();
     let mut left_out = Vec::new();
     for (part, known) in parts.into_iter().zip(known) {
-        let active_policy = client.gateway.policies.active_policy(&part.grant).await;
+        let active_policy = client.gateway.caches.policies.active_policy(&part.grant).await;
         match (active_policy, known.list) {
             (Ok(None), _) => {}
             (Err(_), _) => left_out.push((part, "policy")),

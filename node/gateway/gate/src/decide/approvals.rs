@@ -18,7 +18,7 @@ use crate::answer::refusal::Refusal;
 use crate::call::Call;
 use crate::grants::Grant;
 use crate::known::NewValue;
-use crate::sessions::session::SessionKey;
+use crate::session_id::SessionKey;
 
 /// Substrings that identify the names of tracing headers.
 const TRACING: [&str; 5] = ["b3", "baggage", "correlation", "request-id", "trace"];

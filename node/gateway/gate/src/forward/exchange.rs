@@ -48,10 +48,10 @@ use crate::inbound::SESSION_ID;
 use crate::inspect::Inspector;
 use crate::outage_check::{note_unauthorized, note_unsent};
 use crate::pinned_content::PinnedContent;
+use crate::session_id::{COOKIE_BYTES_MAX, Session};
 use crate::sessions::in_flight::{InFlightEntry, StopCause};
 use crate::sessions::pending::RequestKey;
 use crate::sessions::resumable::ResumableCall;
-use crate::sessions::session::{COOKIE_BYTES_MAX, Session};
 
 /// How long to wait for the response to a request that its client has cancelled.
 const CANCEL_WAIT: Duration = Duration::from_secs(2);
@@ -106,7 +106,7 @@ pub(super) enum ReceivedResponse {
 impl<'a> Exchange<'a> {
     pub(super) async fn new(gateway: &'a Arc<Gateway>, grant: &'a Grant, call: &Call) -> Self {
         // Without a policy that compiles, no request of the server reaches the client.
-        let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+        let policy = gateway.caches.policies.active_policy(grant).await.ok().flatten();
         Self::under(policy, gateway, grant, call)
     }
 

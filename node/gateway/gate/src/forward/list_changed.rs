@@ -59,7 +59,7 @@ impl Subscriptions {
         let Ok(grant) = grants::refresh(&gateway.replica, exchange.grant) else {
             return Some(Vec::new());
         };
-        let Ok(now) = gateway.policies.active_policy(&grant).await else {
+        let Ok(now) = gateway.caches.policies.active_policy(&grant).await else {
             return Some(Vec::new());
         };
         let before = exchange.policy();
@@ -107,7 +107,7 @@ pub(crate) async fn opens_notices(gateway: &Gateway, grant: &Grant, call: &Call)
                 .flat_map(Value::entries)
                 .all(|(key, value)| is_list(key) && value.kind() == Kind::Bool)
     });
-    let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+    let policy = gateway.caches.policies.active_policy(grant).await.ok().flatten();
     wants_only_lists && policy.is_some_and(|policy| is_silent(&policy))
 }
 

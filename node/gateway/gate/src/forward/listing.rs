@@ -26,7 +26,7 @@ use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inventory::{self, ComparedList, PageExtent};
 use crate::record::ledger::Listed;
-use crate::sessions::hello::ClientHello;
+use crate::session_id::hello::ClientHello;
 use crate::sessions::prepared_lists::{PreparedKey, PreparedPage};
 
 /// Fetches the server's tools, and removes those that the grant may not see. Returns the list for
@@ -38,7 +38,7 @@ pub(crate) async fn list(
     call: Call,
 ) -> Result<(Listed, Reply, bool), Refusal> {
     gateway.health.check_quorum()?;
-    let active_policy = gateway.policies.active_policy(grant).await?;
+    let active_policy = gateway.caches.policies.active_policy(grant).await?;
     get_credentials(gateway, grant).await?;
     let send_by = gateway.clock.moment().after(gateway.deadlines().admit);
     let exchange = Exchange::new(gateway, grant, &call).await;

@@ -20,7 +20,7 @@ use crate::gateway::Gateway;
 use crate::grants::{self, Grant};
 use crate::own_requests::{notification, own_request};
 use crate::read::{self, RequestFacts};
-use crate::sessions::session::Session;
+use crate::session_id::Session;
 
 /// Makes sure that the server of the call's session runs, if the call needs it, and returns the
 /// claim that keeps it running. This happens before the call is sent, so none is ever sent twice.

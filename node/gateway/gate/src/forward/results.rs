@@ -190,7 +190,7 @@ impl Exchange<'_> {
 
     async fn inspect_all(&self, events: Vec<ParsedEvent>, is_delivered: bool) -> Vec<ParsedEvent> {
         let of_all = if self.inspector.is_none() { self.policy() } else { None };
-        let scope = self.gateway.policies.inspection_scope(self.grant, None);
+        let scope = self.gateway.caches.policies.inspection_scope(self.grant, None);
         let of_all =
             of_all.and_then(|policy| Inspector::new(policy, None, RequesterInfo::UNREAD, scope));
         let inspector = self.inspector.as_deref().or(of_all.as_ref());

@@ -109,7 +109,7 @@ pub(super) async fn send(
     }
     let context = || async {
         // Use the current policy. Without one that compiles, the server may request nothing.
-        let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+        let policy = gateway.caches.policies.active_policy(grant).await.ok().flatten();
         SessionRequest {
             server_name: server_name(gateway, grant),
             may_ask: policy.map_or_else(ServerRequestFilter::nothing, may_ask),

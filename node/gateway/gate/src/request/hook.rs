@@ -52,7 +52,7 @@ pub(super) async fn handle(
             .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
         drop(body);
         if event.tool() == POWERSHELL || event.is_shell_patch() {
-            let policy = gateway.policies.active_policy(grant).await.ok().flatten();
+            let policy = gateway.caches.policies.active_policy(grant).await.ok().flatten();
             let policy = policy.as_ref();
             if event.is_shell_patch() && policy.is_some_and(|it| it.capture(Some("write")).omits) {
                 event.without_patch_text();
@@ -108,7 +108,7 @@ pub(super) async fn release(
 impl HookRequest<'_> {
     async fn handle(&mut self, answer: &mut ResponseSender) -> Result<Reply, Refusal> {
         if self.event.has_paths_in_any_case()
-            && let Some(stack) = self.gateway.policies.active_policy(self.grant).await?
+            && let Some(stack) = self.gateway.caches.policies.active_policy(self.grant).await?
         {
             let all = stack.guardrails().iter().map(|it| &it.policy).chain([stack.own()]);
             let listed = all.flat_map(|policy| policy.listed_directories(self.event.tool()));
@@ -144,7 +144,7 @@ impl HookRequest<'_> {
                     HookStatus::Failed => Status::ToolError,
                     HookStatus::Cancelled => Status::Cancelled,
                 };
-                let policy = gateway.policies.active_policy(grant).await?;
+                let policy = gateway.caches.policies.active_policy(grant).await?;
 
                 gateway
                     .ledger

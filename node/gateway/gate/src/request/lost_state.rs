@@ -13,8 +13,8 @@ use crate::answer::stdio::StdioRefusal;
 use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::grants::Grant;
+use crate::session_id::Session;
 use crate::sessions::callers::LocalHolder;
-use crate::sessions::session::Session;
 
 /// How often a caller's row is written again, so that it does not expire while it is in use.
 const RENEW_AFTER_US: u64 = 6 * 3_600_000_000;

@@ -10,7 +10,7 @@ use tollbook_state::limits::STATE_HOLDERS;
 
 use super::merged::SHARED_PREFIX;
 use super::pending::{RecentRequests, RequestKey};
-use super::session::Session;
+use crate::session_id::Session;
 
 /// The start of a session that the gateway has named itself. It is a part of the session's ID.
 #[derive(Clone, Copy, Debug)]

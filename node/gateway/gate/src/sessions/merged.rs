@@ -17,8 +17,8 @@ use tollbook_base::clock::Moment;
 use tollbook_state::command::GrantId;
 
 use crate::grants::GrantPart;
+use crate::session_id::Session;
 use crate::sessions::server_stream::ServerStream;
-use crate::sessions::session::Session;
 
 /// The most sessions on one node. 100,000 users with three clients each need 150,000 on each of two
 /// surviving nodes.

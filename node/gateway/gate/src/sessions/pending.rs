@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use tollbook_state::command::GrantId;
 
-use crate::sessions::session::Session;
+use crate::session_id::Session;
 
 /// The most server requests that can wait for a client's response. Here and in the other tables,
 /// the oldest entry is evicted first, and its response is then no longer forwarded.

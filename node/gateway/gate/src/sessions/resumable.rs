@@ -17,9 +17,9 @@ use tollbook_state::command::{CallId, GrantId, Status};
 use crate::answer::position::Position;
 use crate::commitments::Committer;
 use crate::inspect::Inspector;
+use crate::session_id::Session;
 use crate::sessions::in_flight::{RequestStop, StopCause};
 use crate::sessions::pending::{RecentRequests, RequestKey};
-use crate::sessions::session::Session;
 
 /// The most resumable calls, and the most event IDs from which they can be resumed.
 const CALLS_MAX: usize = 16_384;

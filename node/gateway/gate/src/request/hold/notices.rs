@@ -19,7 +19,7 @@ use crate::client_dialog::ClientDialog;
 use crate::gateway::Gateway;
 use crate::own_requests::CONFIRMATION;
 use crate::record::ledger::DeniedCall;
-use crate::sessions::hello::ClientHello;
+use crate::session_id::hello::ClientHello;
 
 const PROGRESS_EVERY_SECONDS: u64 = 5;
 

@@ -10,6 +10,8 @@
 //! id, which is empty for a server without sessions. Version 1 has no hello. A line break and the
 //! session's cookies may follow the id.
 
+pub(crate) mod hello;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -25,7 +27,7 @@ use tollbook_state::command::{GrantId, ServerId};
 use tollbook_tokens::client_token::ClientTokenKey;
 use tollbook_upstream::headers::SESSION_ID;
 
-use super::hello::ClientHello;
+use self::hello::ClientHello;
 
 const CONTEXT: &[u8] = b"tollbook session v1";
 const NONCE_BYTES: usize = 24;
