@@ -18,6 +18,7 @@ use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt as _;
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -31,6 +32,7 @@ mod messages;
 pub mod sign_in;
 
 use tollbook_base::clock::Clock;
+use tollbook_mcp::client::{INITIALIZED, ResumePoint};
 use tollbook_mcp::headers::mirrored;
 use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 use tollbook_mcp::methods::{LISTEN, TOOLS_LIST, mirrored_param};
@@ -45,7 +47,7 @@ use tollbook_upstream::{
 
 pub use self::fault::BridgeCause;
 use self::fault::RelayFault;
-use self::messages::{VERSION_AT, addressed, is_events, is_modern, retry_of};
+use self::messages::{VERSION_AT, addressed, is_events, is_modern, session_id};
 use self::sign_in::{GatewayAccess, SignInClient};
 
 /// The size limit of one message, in either direction.
@@ -57,11 +59,10 @@ const REPLY_WITHIN: Duration = Duration::from_secs(600);
 /// How long the next message waits for the previous request's response headers. This preserves
 /// order, without letting a slow request block others.
 const HEARD_WITHIN: Duration = Duration::from_millis(20);
-/// The delay before resuming a broken stream, unless the server sets `retry`.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The longest delay between two attempts to open the stream of the server's own messages.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The most times that one response's stream is resumed.
-const RESUMES_MAX: usize = 100;
+/// The timeout for ending the session.
+const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 
 const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 const NAME: HeaderName = HeaderName::from_static("mcp-name");
@@ -78,7 +79,7 @@ struct Bridge {
     sign_in: Option<SignInClient>,
     clock: Clock,
     answers: mpsc::Sender<Bytes>,
-    session: Mutex<RelaySession>,
+    session: Arc<Mutex<RelaySession>>,
     /// Held while a session is renewed; other requests wait and then use the new session.
     renewing: tokio::sync::Mutex<()>,
     params: HeaderParams,
@@ -105,22 +106,20 @@ struct PreviousRequest {
 }
 
 /// The session state that the session-based revisions require of a client.
-#[derive(Clone, Debug, Default)]
-struct RelaySession {
-    id: Option<HeaderValue>,
-    protocol: Option<HeaderValue>,
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelaySession {
+    id: Option<String>,
+    pub(crate) protocol: Option<String>,
     /// The client's `initialize`, for when the server has forgotten the session.
-    initialize: Option<Bytes>,
+    initialize: Option<String>,
 }
 
-/// How a stream of events ended.
+/// How one connection of a stream ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EventStreamEnd {
     Answered,
-    /// It ended before the response. Resume after the event `last`, once `retry` has passed.
-    Open {
-        last: Option<HeaderValue>,
-        retry: Duration,
-    },
+    /// It ended before the response.
+    Open,
 }
 
 /// Relays between stdio and the endpoint until the client closes stdin and has all responses.
@@ -129,7 +128,18 @@ pub async fn connect(
     access: (GatewayAccess, Option<SignInClient>),
     stdin: impl AsyncRead + Unpin,
     stdout: impl AsyncWrite + Unpin + Send + 'static,
-) -> std::io::Result<()> {
+) {
+    relay(target, access, None, stdin, stdout).await;
+}
+
+/// Like [`connect`]. A `shared` session is continued if it has begun, and stays open at the end.
+pub(crate) async fn relay(
+    target: Target,
+    access: (GatewayAccess, Option<SignInClient>),
+    shared: Option<Arc<Mutex<RelaySession>>>,
+    stdin: impl AsyncRead + Unpin,
+    stdout: impl AsyncWrite + Unpin + Send + 'static,
+) {
     let (bearer, sign_in) = access;
     let clock = Clock::default();
     let tasks = TaskTracker::new();
@@ -142,7 +152,7 @@ pub async fn connect(
         sign_in,
         clock,
         answers,
-        session: Mutex::default(),
+        session: shared.clone().unwrap_or_default(),
         renewing: tokio::sync::Mutex::default(),
         params: HeaderParams::default(),
         cancels: Mutex::default(),
@@ -161,11 +171,12 @@ pub async fn connect(
     bridge.end.cancel();
     open.streams.close();
     open.streams.wait().await;
-    bridge.leave().await;
+    if shared.is_none() {
+        bridge.leave().await;
+    }
     bridge.pool.close();
     drop(bridge);
     drop(written.await);
-    Ok(())
 }
 
 async fn write(mut stdout: impl AsyncWrite + Unpin, mut lines: mpsc::Receiver<Bytes>) {
@@ -291,8 +302,8 @@ impl Bridge {
         heard: &CancellationToken,
     ) {
         if method == "initialize" {
-            *self.session() =
-                RelaySession { initialize: Some(message.clone()), ..RelaySession::default() };
+            let initialize = String::from_utf8(message.to_vec()).ok();
+            *self.session() = RelaySession { initialize, ..RelaySession::default() };
         }
         let answered = self.try_ask(id, method, message, value, heard).await;
         if let Err(fault) = answered {
@@ -331,28 +342,27 @@ impl Bridge {
             return Err(RelayFault::Token(reason.unwrap_or_else(advice)));
         }
         if method == "initialize" {
-            self.session().id = head.headers.get(SESSION_ID).cloned();
+            self.session().id = session_id(&head.headers);
         }
         if !is_events(&head.headers) {
             let body = body.whole(MESSAGE_BYTES_MAX, self.clock.moment().after(REPLY_WITHIN));
             return self.pass_whole(id, method, head.status, &body.await?).await;
         }
-        let mut ended = self.pass_events(body, Some(id), method).await?;
-        for _ in 0..RESUMES_MAX {
-            let EventStreamEnd::Open { last: Some(last), retry } = ended else {
-                break;
-            };
-            tokio::time::sleep(retry).await;
-            let (head, body) = self.get(Some(last)).await?;
-            if !head.status.is_success() {
-                return Err(RelayFault::Wordless(head.status));
+        let deadline = self.clock.moment().after(REPLY_WITHIN);
+        let mut resume = ResumePoint::default();
+        let mut body = body;
+        while self.pass_events(body, Some(id), method, &mut resume).await == EventStreamEnd::Open {
+            if resume.last_event_id().is_none() || deadline <= self.clock.moment() {
+                return Err(RelayFault::Broken(ResponseReadError::Ended));
             }
-            ended = self.pass_events(body, Some(id), method).await?;
+            tokio::time::sleep(resume.pause()).await;
+            // The request has been sent, so no failure from here on means that it did not run.
+            body = match self.get(&resume).await {
+                Ok((head, body)) if head.status.is_success() => body,
+                Ok(_) | Err(_) => return Err(RelayFault::Broken(ResponseReadError::Ended)),
+            };
         }
-        match ended {
-            EventStreamEnd::Answered => Ok(()),
-            EventStreamEnd::Open { .. } => Err(RelayFault::Broken(ResponseReadError::Ended)),
-        }
+        Ok(())
     }
 
     /// Relays a response that is not an event stream.
@@ -378,10 +388,9 @@ impl Bridge {
         mut body: ReplyBody,
         id: Option<&Id>,
         method: &str,
-    ) -> Result<EventStreamEnd, RelayFault> {
+        resume: &mut ResumePoint,
+    ) -> EventStreamEnd {
         let mut splitter = sse::Splitter::new(MESSAGE_BYTES_MAX);
-        let mut last = None;
-        let mut retry = RETRY_PAUSE;
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else {
                 continue;
@@ -390,10 +399,7 @@ impl Bridge {
                 break;
             };
             for event in events {
-                if let Some(id) = event.id.and_then(|id| HeaderValue::from_bytes(&id).ok()) {
-                    last = Some(id).filter(|id| !id.is_empty());
-                }
-                retry = retry_of(&event.raw).unwrap_or(retry);
+                resume.note(&event);
                 let Some(message) = event.data.filter(|data| !data.is_empty()) else {
                     continue;
                 };
@@ -404,7 +410,7 @@ impl Bridge {
                         let message = addressed(id, &answer, &message);
                         self.note(method, &message);
                         self.answer(message).await;
-                        return Ok(EventStreamEnd::Answered);
+                        return EventStreamEnd::Answered;
                     }
                     (_, ServerMessage::Request { id, method }) if self.closed.is_cancelled() => {
                         self.decline(&id, &method).await;
@@ -413,7 +419,7 @@ impl Bridge {
                 }
             }
         }
-        Ok(EventStreamEnd::Open { last, retry })
+        EventStreamEnd::Open
     }
 
     /// Stores the protocol version or header parameters of a response, which later requests need.
@@ -421,7 +427,7 @@ impl Bridge {
         if method == "initialize" {
             let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
             let protocol = answer.pointer("/result/protocolVersion").and_then(Value::as_str);
-            self.session().protocol = protocol.and_then(|text| HeaderValue::try_from(text).ok());
+            self.session().protocol = protocol.map(str::to_owned);
         } else if method == TOOLS_LIST {
             self.params.note(&serde_json::from_slice(answer).unwrap_or_default());
         }
@@ -439,7 +445,7 @@ impl Bridge {
 
     /// Replaces a session that the server has forgotten, by replaying the client's `initialize`.
     /// The client does not notice.
-    async fn renew(&self, forgotten: Option<HeaderValue>) -> Result<(), RelayFault> {
+    async fn renew(&self, forgotten: Option<String>) -> Result<(), RelayFault> {
         let _alone = self.renewing.lock().await;
         if self.session().id != forgotten {
             return Ok(());
@@ -447,12 +453,12 @@ impl Bridge {
         let initialize = self.session().initialize.clone();
         *self.session() =
             RelaySession { initialize: initialize.clone(), ..RelaySession::default() };
-        let Some(initialize) = initialize else {
+        let Some(initialize) = initialize.map(Bytes::from) else {
             return Ok(());
         };
         let value: Value = serde_json::from_slice(&initialize).unwrap_or_default();
         let (head, body) = self.post(&initialize, &value, "initialize").await?;
-        self.session().id = head.headers.get(SESSION_ID).cloned();
+        self.session().id = session_id(&head.headers);
         let is_events = is_events(&head.headers);
         let whole = body.whole(MESSAGE_BYTES_MAX, self.clock.moment().after(REPLY_WITHIN)).await?;
         if is_events {
@@ -464,30 +470,29 @@ impl Bridge {
         } else {
             self.note("initialize", &whole);
         }
-        let initialized =
-            Bytes::from_static(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#);
+        let initialized = Bytes::from_static(INITIALIZED.as_bytes());
         self.post(&initialized, &Value::Null, "notifications/initialized").await?;
         Ok(())
     }
 
     /// Relays server-initiated messages for as long as the server offers a stream for them.
     async fn listen(&self) {
-        let mut last = None;
-        let mut wait = RETRY_PAUSE;
+        let mut resume = ResumePoint::default();
+        let mut wait = resume.pause();
         while !self.end.is_cancelled() {
             let passed = async {
-                let (head, body) = self.get(last.take()).await?;
+                let (head, body) = self.get(&resume).await?;
                 if !head.status.is_success() || !is_events(&head.headers) {
                     return Err(RelayFault::Wordless(head.status));
                 }
-                self.pass_events(body, None, "").await
+                Ok(self.pass_events(body, None, "", &mut resume).await)
             };
             let ended = tokio::select! {
                 ended = passed => ended,
                 () = self.end.cancelled() => return,
             };
             match ended {
-                Ok(EventStreamEnd::Open { last: seen, retry }) => (last, wait) = (seen, retry),
+                Ok(EventStreamEnd::Open) => wait = resume.pause(),
                 // The server offers no such stream, or no longer does. Requests still work without
                 // it.
                 Err(RelayFault::Wordless(status)) if status != StatusCode::NOT_FOUND => return,
@@ -499,6 +504,8 @@ impl Bridge {
                 // session.
                 Err(RelayFault::Broken(_) | RelayFault::Unsent(_) | RelayFault::Wordless(_)) => {
                     wait = (wait * 2).min(RETRY_PAUSE_MAX);
+                    // A renewed session would not know the last event.
+                    resume = ResumePoint::default();
                 }
             }
             let pause = tokio::time::sleep(wait);
@@ -513,17 +520,17 @@ impl Bridge {
         if self.session().id.is_some() {
             let sent = self.send(Method::DELETE, self.headers(), Bytes::new());
             // Best effort, since servers also expire sessions.
-            drop(tokio::time::timeout(RETRY_PAUSE, sent).await);
+            drop(tokio::time::timeout(LEAVE_WITHIN, sent).await);
         }
     }
 
     async fn get(
         &self,
-        last: Option<HeaderValue>,
+        resume: &ResumePoint,
     ) -> Result<(http::response::Parts, ReplyBody), RelayFault> {
         let mut headers = self.headers();
         headers.insert(ACCEPT, EVENTS);
-        if let Some(last) = last {
+        if let Some(Ok(last)) = resume.last_event_id().map(HeaderValue::from_bytes) {
             headers.insert(LAST_EVENT_ID, last);
         }
         self.send(Method::GET, headers, Bytes::new()).await

@@ -10,7 +10,7 @@ use tollbook_base::clock::Clock;
 use tollbook_connect::client::{ClientError, check_encrypted};
 use tollbook_connect::connect::connect;
 use tollbook_connect::connect::sign_in::{GatewayAccess, SignInClient};
-use tollbook_terminal::failure::{CommandFailure, Exit};
+use tollbook_terminal::failure::Exit;
 use tollbook_terminal::out::note;
 use tollbook_upstream::tls::{ClientIdentity, PrivateCa, TlsFileError, check_dates};
 use tollbook_upstream::{Target, trust};
@@ -93,9 +93,8 @@ pub fn run(asked: &Connect) -> Result<Exit, DesktopFailure> {
     let target = asked.tls.target(&asked.url)?;
     let runtime = Runtime::new().map_err(ClientError::Runtime)?;
     let access = runtime.block_on(access(&target, token))?;
-    let joined = runtime.block_on(connect(target, access, stdin(), stdout()));
+    runtime.block_on(connect(target, access, stdin(), stdout()));
     // Do not wait for the thread that may still be blocked on stdin.
     runtime.shutdown_background();
-    joined.map_err(CommandFailure::Stdout)?;
     Ok(Exit::Done)
 }

@@ -16,11 +16,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use tollbook_base::clock::Moment;
+use tollbook_mcp::client::{ClientIntroduction, DISCOVER, FollowedCursors};
 use tollbook_mcp::list::{self, ListReply};
 use tollbook_mcp::methods::TOOLS_LIST;
-use tollbook_mcp::{
-    ClientCapabilities, Era, FollowedCursors, Id, Message, Version, Wire, schema_fault,
-};
+use tollbook_mcp::{ClientCapabilities, Era, Id, Message, Version, Wire, schema_fault};
 use tollbook_state::command::{GrantId, ServerId};
 use tollbook_upstream::headers::PROTOCOL_VERSION;
 use tollbook_upstream::routes::Route;
@@ -377,8 +376,8 @@ impl<'g> ToolPoller<'g> {
                 list::filter(parser, reply.body.to_vec(), &id, self.era, |_| false)
             });
             let Ok(ListReply::Tools(page)) = read else {
-                let is_end = params.get("cursor").is_some_and(|cursor| cursor == "");
-                return is_end
+                return cursors
+                    .ends_at_error()
                     .then_some((definitions, PageExtent::WHOLE))
                     .ok_or(Refusal::ListUnreadable);
             };
@@ -410,7 +409,7 @@ impl<'g> ToolPoller<'g> {
         }
         let params = self.enter_modern_era();
         // Its instructions are pinned, also if nobody wants them yet.
-        if let Ok((_, reply)) = self.ask("server/discover", params.clone().into()).await {
+        if let Ok((_, reply)) = self.ask(DISCOVER, params.clone().into()).await {
             self.greeting = reply.body.into_bytes();
         }
         Ok(params)
@@ -421,23 +420,18 @@ impl<'g> ToolPoller<'g> {
         let version = Version::V2026_07_28.name();
         self.era = Era::Modern;
         self.version = Some(HeaderValue::from_static(version));
-        let meta = json!({
-            "io.modelcontextprotocol/protocolVersion": version,
-            "io.modelcontextprotocol/clientCapabilities": self.terms.capabilities.json(),
-            "io.modelcontextprotocol/clientInfo": own_info(),
-        });
-        serde_json::Map::from_iter([("_meta".to_owned(), meta)])
+        serde_json::Map::from_iter([("_meta".to_owned(), self.introduction().stateless_meta())])
+    }
+
+    fn introduction(&self) -> ClientIntroduction {
+        ClientIntroduction { capabilities: self.terms.capabilities.json(), info: own_info() }
     }
 
     /// Performs the handshake of the legacy era. Returns false if the server rejects it.
     async fn initialize(&mut self) -> Result<bool, Refusal> {
         self.era = Era::Legacy;
         self.version = None;
-        let hello = json!({
-            "protocolVersion": Version::V2025_11_25.name(),
-            "capabilities": self.terms.capabilities.json(),
-            "clientInfo": own_info(),
-        });
+        let hello = self.introduction().initialize_params(Version::V2025_11_25);
         let begun = match self.ask("initialize", hello).await {
             Ok((_, reply)) => particulars(&reply.body).protocol_version.zip(Some(reply)),
             Err(Refusal::UpstreamBroken(UpstreamFailure::Failed { .. })) => None,

@@ -6,9 +6,11 @@
 //!   message, and [`list::filter`] removes hidden tools from a list.
 //! - From the gateway: [`reply`] builds its own responses; [`with_meta`], [`DataMarkers`] and
 //!   [`with_changing_tools`] add to a server's.
+//! - As a client: [`client`] finds a server's era, pages through lists and resumes streams.
 //! - For several servers behind one URL: [`names`] gives tools and resources their shown names,
 //!   [`edit`] rewrites messages in place, [`links`] finds URIs in them, and [`search`] ranks tools.
 
+pub mod client;
 pub mod edit;
 pub mod headers;
 pub mod inspect;
@@ -24,7 +26,6 @@ pub mod sse;
 pub mod versions;
 
 mod capabilities;
-mod cursors;
 mod decision;
 mod fold;
 mod id;
@@ -42,7 +43,6 @@ mod tool_schema;
 mod wrap;
 
 pub use crate::capabilities::ClientCapabilities;
-pub use crate::cursors::FollowedCursors;
 pub use crate::decision::{CallFate, without_imitation};
 pub use crate::headers::{HeaderFault, Headers, Wire, check_method};
 pub use crate::id::Id;

@@ -11,6 +11,7 @@
 
 use std::mem;
 use std::ops::Deref;
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use memchr::{memchr2, memchr2_iter};
@@ -37,6 +38,8 @@ pub struct Event {
     pub name: Option<Vec<u8>>,
     /// The last `id` line. A stream that ends after one may be resumed.
     pub id: Option<Vec<u8>>,
+    /// The last `retry` line: how long a client waits before it resumes the stream.
+    pub retry: Option<Duration>,
 }
 
 impl Event {
@@ -52,6 +55,7 @@ impl Event {
                 Some((b"data", value)) => data_lines.push(value),
                 Some((b"event", value)) => event.name = Some(value.to_vec()),
                 Some((b"id", value)) if !value.contains(&0) => event.id = Some(value.to_vec()),
+                Some((b"retry", value)) => event.retry = milliseconds(value).or(event.retry),
                 Some(_) | None => {}
             }
         }
@@ -295,6 +299,10 @@ pub fn with_id_prefix(raw: &[u8], prefix: Option<&str>) -> Vec<u8> {
         edited.push(b'\n');
     }
     edited
+}
+
+fn milliseconds(digits: &[u8]) -> Option<Duration> {
+    str::from_utf8(digits).ok()?.parse().ok().map(Duration::from_millis)
 }
 
 /// Splits off the first line: returns the line, its ending (empty if there is none), and the rest.

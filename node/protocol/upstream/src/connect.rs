@@ -24,7 +24,6 @@ use super::target::Origin;
 use super::{ConnectFailure, ProxyCredentials};
 use crate::no_proxy::NoProxy;
 use crate::resolve::{HostAddresses, Resolver, SystemResolver};
-use crate::tls::PrivateCa;
 
 /// Keeps a silent call or stream in the tables of firewalls and NAT gateways, and notices within
 /// two minutes that its server has vanished.
@@ -111,9 +110,7 @@ pub(crate) async fn connect(
         if !origin.tls {
             return Ok(Box::new(gated) as Box<dyn UpstreamSocket>);
         }
-        let config = origin.ca.as_ref().map_or(config, PrivateCa::config);
-        let own = origin.identity.as_ref().map(|identity| identity.added_to(config));
-        let connector = TlsConnector::from(own.unwrap_or_else(|| Arc::clone(config)));
+        let connector = TlsConnector::from(origin.tls_config(config));
         let stream = connector.connect(server_name(origin)?, gated).await;
         Ok(Box::new(stream.map_err(ConnectFailure::Tls)?))
     };

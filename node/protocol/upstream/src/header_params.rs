@@ -42,6 +42,11 @@ impl HeaderParams {
         }
     }
 
+    /// Whether any argument of this tool is copied.
+    pub fn has_any_of(&self, tool: &str) -> bool {
+        self.0.lock().contains_key(tool)
+    }
+
     /// The headers of a `tools/call`.
     pub fn of(&self, message: &Value) -> Vec<(HeaderName, HeaderValue)> {
         let name = message.pointer("/params/name").and_then(Value::as_str);

@@ -118,7 +118,7 @@ pub enum NotSent {
 
 /// The advice on specifying a private CA, for all users of a [`Pool`].
 const NAME_CA: &str = "specify its CA (`server set --server-ca-file`, `[upstream] ca_file` or \
-                       `[sso] ca_file` on a node; `--ca-file` for `connect`)";
+                       `[sso] ca_file` on a node; `--ca-file` for a command)";
 
 /// Reads the proxy's `NAME:PASSWORD`.
 pub trait ProxyCredentials: std::fmt::Debug + Send + Sync {

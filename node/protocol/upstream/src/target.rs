@@ -8,6 +8,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
+use rustls::ClientConfig;
 use url::{Host, Url};
 use zeroize::Zeroizing;
 
@@ -57,6 +58,15 @@ impl Origin {
     /// `HOST:PORT`.
     pub(crate) fn authority(&self) -> String {
         format!("{}:{}", self.host, self.port)
+    }
+
+    /// `default`, with this origin's private CA and client certificate.
+    pub(crate) fn tls_config(&self, default: &Arc<ClientConfig>) -> Arc<ClientConfig> {
+        let config = self.ca.as_ref().map_or(default, PrivateCa::config);
+        match &self.identity {
+            Some(identity) => identity.added_to(config),
+            None => Arc::clone(config),
+        }
     }
 
     /// Whether the URL names a loopback host, without resolving it.
@@ -331,7 +341,13 @@ impl Target {
         &self.origin
     }
 
-    pub(crate) fn host_header(&self) -> &HeaderValue {
+    /// `default`, with this target's private CA and client certificate.
+    pub fn tls_config(&self, default: &Arc<ClientConfig>) -> Arc<ClientConfig> {
+        self.origin.tls_config(default)
+    }
+
+    /// The value of `Host`.
+    pub fn host_header(&self) -> &HeaderValue {
         &self.host_header
     }
 }

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use tollbook_upstream::{NotSent, ResponseReadError};
+use tollbook_upstream::{ConnectFailure, NotSent, ResponseReadError, with_causes};
 
 use super::sign_in::SignInError;
 
@@ -16,7 +16,7 @@ pub(super) enum RelayFault {
     SignIn(#[from] SignInError),
     #[error("the gateway rejected the token; {0}")]
     Token(String),
-    #[error("cannot connect to the endpoint; the request was not sent")]
+    #[error("{}; the request was not sent", explained(.0))]
     Unsent(#[from] NotSent),
     #[error("the server responded with status {0} and no message")]
     Wordless(StatusCode),
@@ -34,6 +34,15 @@ pub enum BridgeCause {
     Status {
         status: u16,
     },
+}
+
+/// The error with its causes. Most have their own advice.
+fn explained(error: &NotSent) -> String {
+    let causes = with_causes(error);
+    if matches!(error, NotSent::Connect(ConnectFailure::Unreachable(_))) {
+        return format!("{causes}; start the server, or check the host and port");
+    }
+    causes
 }
 
 impl RelayFault {

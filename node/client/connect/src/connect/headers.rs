@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::response::Parts;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use tollbook_upstream::headers::{PROTOCOL_VERSION, SESSION_ID};
 use tollbook_upstream::{Outgoing, ReplyBody};
@@ -49,7 +49,7 @@ impl Bridge {
 
         let RelaySession { id, protocol, .. } = self.session().clone();
         for (name, value) in [(SESSION_ID, id), (PROTOCOL_VERSION, protocol)] {
-            if let Some(value) = value {
+            if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
                 headers.insert(name, value);
             }
         }

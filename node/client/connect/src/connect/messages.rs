@@ -1,7 +1,5 @@
 //! Inspects the JSON-RPC messages that pass the bridge, and writes responses.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
@@ -11,6 +9,7 @@ use serde_json::value::RawValue;
 
 use tollbook_mcp::Id;
 use tollbook_mcp::inspect::RpcResponse;
+use tollbook_upstream::headers::SESSION_ID;
 
 /// The JSON Pointer of the protocol version in a message of the stateless revisions.
 pub(super) const VERSION_AT: &str = "/params/_meta/io.modelcontextprotocol~1protocolVersion";
@@ -48,12 +47,8 @@ pub(super) fn is_events(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.starts_with("text/event-stream"))
 }
 
-/// The `retry` line of an event, in milliseconds.
-pub(super) fn retry_of(event: &[u8]) -> Option<Duration> {
-    let event = std::str::from_utf8(event).ok()?;
-    let line = event.lines().find_map(|line| line.strip_prefix("retry:"))?;
-    let wait = Duration::from_millis(line.trim().parse().ok()?);
-    Some(wait.min(super::RETRY_PAUSE_MAX))
+pub(super) fn session_id(headers: &HeaderMap) -> Option<String> {
+    headers.get(SESSION_ID)?.to_str().ok().map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -60,6 +60,7 @@ struct SavedSignIn {
 /// The credentials that authorize a request.
 #[derive(Clone, Debug)]
 pub struct GatewayAccess {
+    /// Empty if requests have no token.
     pub authorization: HeaderValue,
     pub proof_key: Option<Arc<JwsKey>>,
     /// The file that the token came from, and that may get a new one.
@@ -93,6 +94,11 @@ impl GatewayAccess {
         Self { authorization, proof_key: None, file: None }
     }
 
+    /// For an endpoint that needs no token.
+    pub const fn anonymous() -> Self {
+        Self { authorization: HeaderValue::from_static(""), proof_key: None, file: None }
+    }
+
     /// The token in a file.
     pub fn from_file(path: &Path) -> Result<Self, SecretFileError> {
         Ok(Self { file: Some(path.into()), ..Self::from_token(&token_file::read(path)?) })
@@ -110,6 +116,9 @@ impl GatewayAccess {
 
     /// Adds the token to a request, with a new proof of possession if it needs one.
     pub fn add_to(&self, headers: &mut HeaderMap, method: &Method, target: &Target) {
+        if self.authorization.is_empty() {
+            return;
+        }
         headers.insert(AUTHORIZATION, self.authorization.clone());
         let proof = self.proof_key.as_ref().and_then(|key| {
             let (_, token) = self.authorization.to_str().ok()?.split_once(' ')?;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use serde_json::json;
 
+use tollbook_mcp::Message;
+use tollbook_mcp::client::FollowedCursors;
 use tollbook_mcp::edit::{self, JsonEdits, quoted};
 use tollbook_mcp::headers::METHOD_NOT_FOUND;
 use tollbook_mcp::names::{is_page, qualified_uri, shown_name, split_uri};
-use tollbook_mcp::{FollowedCursors, Message};
 
 use super::client::{AggregateClient, invalid};
 use super::{servers, tool_lists};
@@ -190,13 +191,12 @@ async fn fetch(
     let mut cursors = FollowedCursors::default();
     let mut seen = HashSet::new();
     for _ in 0..PAGES_MAX {
-        // A server that rejects an empty cursor meant it as the end.
-        let may_be_end = params.get("cursor").is_some_and(|cursor| cursor == "");
         let reply = servers::ask(client, part, list.method, params).await.ok()?;
         let text = str::from_utf8(&reply.body).ok()?;
         bytes += text.len();
         let error = edit::field(text, &["error", "code"]);
-        if error.is_some_and(|code| may_be_end || code.parse() == Ok(METHOD_NOT_FOUND)) {
+        if error.is_some_and(|code| cursors.ends_at_error() || code.parse() == Ok(METHOD_NOT_FOUND))
+        {
             return Some(entries);
         }
         let result = edit::field(text, &["result"])?;

@@ -7,28 +7,14 @@ use std::time::Duration;
 use http::HeaderMap;
 use tokio::time::timeout;
 
-use tollbook_mcp::{ClientCapabilities, Era, edit};
+use tollbook_mcp::client::{DISCOVER, DISCOVER_WITHIN, DiscoverResult};
+use tollbook_mcp::{ClientCapabilities, Era};
 
-use super::{LIST_WITHIN, METHOD_NOT_FOUND, ToolPollOptions, ToolPoller, failure};
+use super::{LIST_WITHIN, ToolPollOptions, ToolPoller};
 use crate::gateway::Gateway;
 use crate::grants::Grant;
 use crate::inventory;
 use crate::sessions::eras::{EraProbeKey, FoundEra};
-
-/// The timeout for `server/discover`. Some older servers never respond to it.
-const DISCOVER_WITHIN: Duration = Duration::from_secs(5);
-/// How older servers on the Python SDK reject a method that they do not know.
-const INVALID_PARAMS: i64 = -32_602;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DiscoverResult {
-    Answered,
-    /// The server does not know the method.
-    Unknown,
-    /// Any other error, or an exit.
-    Failed,
-    Silent,
-}
 
 /// The newest era that the grant's server speaks. Waits only for its first probe. `None` if the
 /// server does not work. `passed` gives the client's headers that the server receives.
@@ -105,17 +91,10 @@ impl ToolPoller<'_> {
 
     async fn discover(&mut self, within: Duration) -> DiscoverResult {
         let params = self.enter_modern_era();
-        let reply =
-            match timeout(within, Box::pin(self.ask("server/discover", params.into()))).await {
-                Ok(Ok((_, reply))) => reply,
-                Ok(Err(_refused)) => return DiscoverResult::Failed,
-                Err(_late) => return DiscoverResult::Silent,
-            };
-        let text = str::from_utf8(&reply.body).unwrap_or_default();
-        match failure::rpc_error(&reply.body) {
-            None if edit::field(text, &["result"]).is_some() => DiscoverResult::Answered,
-            Some((METHOD_NOT_FOUND | INVALID_PARAMS, _)) => DiscoverResult::Unknown,
-            Some(_) | None => DiscoverResult::Failed,
+        match timeout(within, Box::pin(self.ask(DISCOVER, params.into()))).await {
+            Ok(Ok((_, reply))) => DiscoverResult::of(&reply.body),
+            Ok(Err(_refused)) => DiscoverResult::Failed,
+            Err(_late) => DiscoverResult::Silent,
         }
     }
 }
