@@ -3,10 +3,15 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use tollbook_base::clock::{Clock, Moment};
+use tollbook_state::command::{LimitRow, Scope, Window};
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
+/// Policies and servers choose parts of a rule's name, so it could end the header or the metric.
+const ESCAPED_IN_RULES: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_').remove(b':');
 
 /// The steps of a call, in order. Each begins when the one before it ends.
 #[derive(Clone, Copy, Debug)]
@@ -37,11 +42,13 @@ struct EndedSteps {
     last: Moment,
     durations_us: [Option<u64>; STEP_NAMES.len()],
     is_denied: bool,
+    /// The metric that names the rule of a denial.
+    rule: Option<String>,
 }
 
 impl EndedSteps {
     const fn none(began: Moment) -> Self {
-        Self { last: began, durations_us: [None; STEP_NAMES.len()], is_denied: false }
+        Self { last: began, durations_us: [None; STEP_NAMES.len()], is_denied: false, rule: None }
     }
 }
 
@@ -75,6 +82,27 @@ impl CallTiming {
         }
     }
 
+    /// Notes the rule that has denied the call, and the limit if waiting would have helped.
+    pub(crate) fn note_rule(&self, rule: &str, exhausted: Option<&LimitRow>) {
+        let mut metric = format!("rule;desc=\"{}\"", utf8_percent_encode(rule, ESCAPED_IN_RULES));
+        if let Some(limit) = exhausted {
+            let window = match limit.window {
+                Window::Minute => "minute",
+                Window::Hour => "hour",
+                Window::Day => "day",
+                Window::Month => "month",
+            };
+            let scope = match limit.scope {
+                Scope::Grant => "grant",
+                Scope::Policy => "policy",
+                Scope::Server => "server",
+                Scope::Owner => "owner",
+            };
+            metric += &format!(";max={};window={window};scope={scope}", limit.max);
+        }
+        self.steps.lock().rule = Some(metric);
+    }
+
     /// Adds the header to a response. In a stream whose headers are already sent, it is a comment
     /// before the last event.
     pub(crate) fn add_to(&self, headers: &mut HeaderMap, body: &mut Bytes, has_begun: bool) {
@@ -89,7 +117,8 @@ impl CallTiming {
 
     /// `None` unless the call was denied, or has gone through all steps.
     fn text(&self) -> Option<String> {
-        let EndedSteps { durations_us, is_denied, .. } = *self.steps.lock();
+        let steps = self.steps.lock();
+        let EndedSteps { durations_us, is_denied, .. } = *steps;
         if !is_denied && durations_us.contains(&None) {
             return None;
         }
@@ -99,6 +128,6 @@ impl CallTiming {
             let fraction = duration_us? % 1_000;
             Some(format!("{name};dur={whole}.{fraction:03}{}", std::mem::take(&mut description)))
         });
-        Some(metrics.collect::<Vec<_>>().join(", "))
+        Some(metrics.chain(steps.rule.clone()).collect::<Vec<_>>().join(", "))
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use tollbook_state::command::split_row;
 use tollbook_state::command::{CallId, Cause, Command, NotCaptured, OwnerProof, RELEASE_2_0};
+use tollbook_state::command::{LimitRow, split_row};
 use tollbook_state::limits::GRANT_REQUESTS_BYTES;
-use tollbook_state::{ApprovalRequest, Bound, Denial, DeniedBy, ElementResult, State};
+use tollbook_state::{ApprovalRequest, Bound, Denial, DenialHint, DeniedBy, ElementResult, State};
 
 use super::{AdmissionError, Ledger};
 use crate::answer::denial::{self, COUNTED, UNKNOWN_VALUE_ADVICE};
@@ -97,6 +97,11 @@ impl Ledger {
             if denial.call != COUNTED {
                 call.note_record(denial.index, denial.frame);
             }
+            if let Some(timing) = &call.timing {
+                self.replica.read(|state| {
+                    timing.note_rule(&denial.rule, exhausted_limit(state, grant, &denial));
+                });
+            }
             let cause = DeniedBy::Policy(Cause::NotCaptured(NotCaptured::OverBudget));
             if denial.is_over_budget || denial.by == cause {
                 self.uncaptured.add(NotCaptured::OverBudget, self.clock.wall());
@@ -171,6 +176,15 @@ impl Ledger {
 
 fn is_by_rule(denial: &Denial, row: u32) -> bool {
     matches!(denial.by, DeniedBy::Policy(Cause::Rule { rule, .. }) if rule == row)
+}
+
+/// The policy's limit that denied a call because its window has no room left.
+fn exhausted_limit<'s>(state: &'s State, grant: &Grant, denial: &Denial) -> Option<&'s LimitRow> {
+    let (DeniedBy::Limit(row), Some(DenialHint::ResetsAt(_))) = (denial.by, &denial.hint) else {
+        return None;
+    };
+    let (limit, ..) = state.stack(grant.server, grant.policy.as_deref()).limit(row)?;
+    Some(limit)
 }
 
 /// Names the system limit that caused a denial, if one did.
