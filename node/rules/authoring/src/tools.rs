@@ -92,6 +92,11 @@ impl DescribedTool {
         &self.name
     }
 
+    #[must_use]
+    pub const fn definition(&self) -> &Value {
+        &self.definition
+    }
+
     /// The definition as JSON.
     #[must_use]
     pub fn text(&self) -> String {

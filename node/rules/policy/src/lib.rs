@@ -100,7 +100,9 @@ pub use self::results::{
     Delivery, FilterOutcome, Inspection, LABELS_KEY, LabelsInsertionPoint, ResultCheck,
     parse_result, result_texts, write_labels,
 };
-pub use self::schema::{Schema, SchemaViolation, UnusableSchemaPart};
+pub use self::schema::{
+    ArgumentSchemas, ArgumentTypes, Schema, SchemaViolation, UnusableSchemaPart,
+};
 pub use self::stack::{PolicyStack, StackLayer};
 pub use self::trace::{
     IndeterminateReason, PathExpansions, Trace, TraceStep, TracedCondition, TracedLimit,

@@ -4,6 +4,7 @@
 //! ignored, as the standard says. A part that cannot be checked is listed in [`Schema::unchecked`]
 //! and never makes arguments fail; the rest of the schema is still checked.
 
+mod arguments;
 mod build;
 mod equal;
 mod message;
@@ -20,6 +21,7 @@ use core::ops::RangeInclusive;
 
 use thiserror::Error;
 
+pub use self::arguments::{ArgumentSchemas, ArgumentTypes};
 pub(crate) use self::paths::{JsonTypes, PathFit, SchemaPaths};
 use crate::goregex::SchemaPattern;
 use crate::json::{Json, Kind};

@@ -30,7 +30,7 @@ impl JsonTypes {
         self.0 & other.0 != 0
     }
 
-    fn has(self, kind: Kind) -> bool {
+    pub(super) fn has(self, kind: Kind) -> bool {
         self.overlaps(Self::of([kind]))
     }
 
@@ -42,7 +42,7 @@ impl JsonTypes {
     }
 
     /// The types that a subschema's `type` names. `None` if it has none.
-    fn declared_by(schema: Value<'_>) -> Option<Self> {
+    pub(super) fn declared_by(schema: Value<'_>) -> Option<Self> {
         if schema.as_bool() == Some(false) {
             return Some(Self::default());
         }
@@ -72,13 +72,13 @@ pub(crate) enum PathFit {
 }
 
 pub(crate) struct SchemaPaths<'d> {
-    root: Value<'d>,
+    pub(super) root: Value<'d>,
     references: References<'d>,
 }
 
 /// All subschemas that can apply to one value.
-struct ValueSchemas<'d> {
-    all: Vec<Value<'d>>,
+pub(super) struct ValueSchemas<'d> {
+    pub(super) all: Vec<Value<'d>>,
     /// Those that refer to no others.
     leaves: Vec<Value<'d>>,
 }
@@ -123,7 +123,7 @@ impl<'d> SchemaPaths<'d> {
     }
 
     /// Visits each subschema once, so references may form cycles.
-    fn applicable(
+    pub(super) fn applicable(
         &self,
         mut pending: Vec<Value<'d>>,
         budget: &mut usize,
@@ -177,7 +177,7 @@ impl<'d> ValueSchemas<'d> {
     }
 
     /// The schemas of a property. `None` if one alternative permits any object.
-    fn properties(&self, key: &str, budget: &mut usize) -> Option<Vec<Value<'d>>> {
+    pub(super) fn properties(&self, key: &str, budget: &mut usize) -> Option<Vec<Value<'d>>> {
         let says_nothing =
             |it: &Value<'d>| it.get("properties").is_none() && it.get("required").is_none();
         if self.leaves_for(Kind::Object).any(says_nothing) {
@@ -192,7 +192,7 @@ impl<'d> ValueSchemas<'d> {
     }
 
     /// The declared properties. `None` if the object may have the undeclared `key`.
-    fn closed_names(&self, key: &str) -> Option<Vec<String>> {
+    pub(super) fn closed_names(&self, key: &str) -> Option<Vec<String>> {
         let is_open = |schema: &Value<'d>| {
             let others = ["additionalProperties", "unevaluatedProperties", "patternProperties"];
             let mut required = schema.get("required").into_iter().flat_map(Value::elements);
