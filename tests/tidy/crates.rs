@@ -39,7 +39,7 @@ const EDGES: [(&str, &str); 37] = [
     ("hooks", "policy"),
     ("identity", "base control gate oauth raft state tokens upstream"),
     ("inventory", "audit base"),
-    ("load", "base mcp upstream"),
+    ("load", "base connect mcp upstream"),
     ("mcp", "policy"),
     ("oauth", "base commands tokens upstream"),
     ("policy", "goregex shell sql"),

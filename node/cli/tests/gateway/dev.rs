@@ -53,8 +53,8 @@ fn a_restart_keeps_the_endpoint_and_token_when_possible() {
     let (again, same, second) = start(&dir, &["grant", "revoke", "dev"]);
     assert_eq!((&again, &same), (&endpoint, &token));
     assert_eq!(first["id"], second["id"]);
-    assert!(first["expires"].as_str().unwrap() <= second["expires"].as_str().unwrap());
-    assert_eq!(second["revision"], 3, "renewed, then revoked");
+    assert_eq!(first["expires"], Value::Null);
+    assert_eq!(second["revision"], first["revision"].as_u64().unwrap() + 1, "only revoked");
 
     let _taken = TcpListener::bind(endpoint.split('/').nth(2).unwrap()).unwrap();
     let (moved, new, third) = start(&dir, &["grant", "list"]);
@@ -77,7 +77,7 @@ fn under_two_person_control_it_starts_without_changes_or_says_why_it_cannot() {
     let revoke = || ask(&dir, &["grant", "revoke", "dev"]).unwrap();
     let (_, same, revoked) = while_running(&dir, &["--sample-data"], revoke);
     assert_eq!(same, token);
-    assert_eq!(revoked["revision"], 2, "not renewed");
+    assert_eq!(revoked["expires"], Value::Null);
 
     let output = tollbook().args(["dev", "--dir"]).arg(&dir).output();
     let said = String::from_utf8(output.unwrap().stderr).unwrap();

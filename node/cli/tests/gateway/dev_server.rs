@@ -51,11 +51,13 @@ fn a_stdio_server_is_protected_in_one_step() {
     assert_eq!(stdout(&desk.run("call get_note id=7")), "milk\n");
     assert_has(&dev.line(), "allowed   get_note");
 
-    assert_refused(&desk.run("call delete_note"), 75, "TB-CALL-PENDING");
+    assert_refused(&desk.run("call delete_note id=7"), 75, "TB-CALL-PENDING");
     assert_has(&dev.line(), "asks      delete_note");
+    assert_has(&dev.line(), r#"arguments: {"id":7}"#);
+    assert_has(&stdout(&desk.run("approval list")), "delete_note");
     let approve = dev.line();
     assert_eq!(code(&desk.run(approve.split_once("tollbook ").unwrap().1)), 0);
-    assert_eq!(code(&desk.run("call delete_note")), 0);
+    assert_eq!(code(&desk.run("call delete_note id=7")), 0);
     assert_has(&dev.line(), "allowed   delete_note");
 
     assert_refused(&desk.run("call create_note"), 1, "TB-CALL-FAILED");
@@ -68,7 +70,7 @@ fn a_stdio_server_is_protected_in_one_step() {
 }
 
 #[test]
-fn a_restart_keeps_the_token_and_the_limits_and_leaves_stdio_off_for_plain_dev() {
+fn a_restart_keeps_the_token_and_the_limits() {
     let desk = Desk::new();
     let (dev, token) = desk.dev(" --dir gateway --read notes -- bash notes.sh ./notes");
     assert!(dev.terminate().success());
@@ -78,10 +80,51 @@ fn a_restart_keeps_the_token_and_the_limits_and_leaves_stdio_off_for_plain_dev()
     assert_eq!(code(&desk.run("call create_note")), 0);
     assert!(desk.0.path().join("notes/note").exists());
     assert!(dev.terminate().success());
+}
 
-    let (_dev, _) = desk.dev(" --dir gateway");
-    let added = desk.run("server add other --stdio --dir gateway -- true");
+#[test]
+fn a_directory_remembers_its_servers_under_one_token_and_exports_only_those() {
+    let desk = Desk::new();
+    let (sample, _) = desk.dev(" --dir gateway");
+    let added = desk.run("server add other --stdio -- true");
     assert_has(&stderr(&added), "TB-ADMIN-PROGRAMS-OFF");
+    assert!(sample.terminate().success());
+
+    let (dev, token) = desk.dev(" --dir gateway -- bash notes.sh ./notes");
+    assert!(dev.terminate().success());
+    let (dev, same) = desk.dev(" --dir gateway --server memos -- bash notes.sh ./notes");
+    assert_eq!(same, token);
+    assert!(dev.terminate().success());
+
+    let (mut dev, same) = desk.dev(" --dir gateway");
+    assert_eq!(same, token);
+    assert_eq!(stdout(&desk.run("call notes_get_note id=7")), "milk\n");
+    assert_has(&dev.line(), "allowed   notes get_note");
+    assert_eq!(stdout(&desk.run("call get_note id=7 --server memos")), "milk\n");
+    let pending = stderr(&desk.run("call memos_delete_note"));
+    let request = pending.split("Request ").nth(1).unwrap().split(' ').next().unwrap();
+    assert_eq!(code(&desk.run(&format!("approval approve {request}"))), 0);
+
+    let exported: Value = serde_json::from_slice(&desk.run("export --output json").stdout).unwrap();
+    for section in ["servers", "policies"] {
+        assert_eq!(
+            Vec::from_iter(exported[section].as_object().unwrap().keys()),
+            ["memos", "notes"]
+        );
+    }
+    for own in ["/grants", "/roles", "/settings/capture"] {
+        assert_eq!(exported.pointer(own), None, "{exported}");
+    }
+}
+
+#[test]
+fn calls_share_a_session_until_the_next_start() {
+    let desk = Desk::new();
+    for _ in 0..2 {
+        let (dev, _) = desk.dev(" --dir gateway -- bash notes.sh ./notes");
+        assert_eq!(["1\n", "2\n"], [(); 2].map(|()| stdout(&desk.run("call get_count"))));
+        assert!(dev.terminate().success());
+    }
 }
 
 #[test]
@@ -107,7 +150,7 @@ fn an_http_server_is_protected_and_each_end_of_a_call_has_its_exit_code() {
         assert_refused(&desk.run("call list_charges"), 75, "TB-CALL-NOT-SENT");
     }
     assert_has(&stdout(&desk.run("status --dir gateway")), "server `shop` is failing");
-    assert_eq!(code(&desk.run("grant revoke shop --dir gateway")), 0);
+    assert_eq!(code(&desk.run("grant revoke dev --dir gateway")), 0);
     assert_refused(&desk.run("call list_charges"), 5, "TB-CALL-TOKEN");
 }
 

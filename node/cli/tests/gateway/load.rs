@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 
+use tollbook_gate::token::{Token, TokenClass};
 use tollbook_kit::http::{self, Message};
 use tollbook_kit::mock::{self, MockAction, MockUpstream};
 use tollbook_kit::{Process, assert_refused, stderr, text, tollbook};
@@ -29,7 +30,9 @@ struct Dev {
 
 impl Dev {
     fn start() -> Self {
-        let mut process = Process::spawn(tollbook().arg("dev").stderr(Stdio::null()));
+        let mut process = Process::spawn(
+            tollbook().arg("dev").env("XDG_CONFIG_HOME", "/dev/null").stderr(Stdio::null()),
+        );
         let banner = process.line();
         let (_, sample) = banner.split_once("the sample server at ").unwrap();
         Self {
@@ -361,5 +364,42 @@ fn each_session_that_is_begun_is_ended_and_streams_are_read_to_their_answer() {
         assert_eq!(endpoint["messages_before"], 40);
     }
     let [begun, ended] = [0, 1].map(|at| counted[at].load(Ordering::SeqCst));
-    assert!(begun >= 6 && begun == ended, "{begun} begun, {ended} ended");
+    // One session of the probe, and one of the user, in each run.
+    assert!(begun == 4 && ended == 4, "{begun} begun, {ended} ended");
+}
+
+#[test]
+fn a_stream_that_the_server_closes_twice_is_resumed() {
+    let waiting = parking_lot::Mutex::new((Value::Null, 0));
+    let server = MockUpstream::spawn(move |request| {
+        let events = |text: &str| {
+            let head = format!("Content-Type: text/event-stream\r\nContent-Length: {}", text.len());
+            MockAction::Say(format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{text}").into())
+        };
+        let (id, polls) = &mut *waiting.lock();
+        if request.head.contains("last-event-id: e1") {
+            *polls += 1;
+            let result = json!({ "jsonrpc": "2.0", "id": id, "result": { "content": [] } });
+            return events(&if *polls % 2 == 0 {
+                format!("data: {result}\n\n")
+            } else {
+                String::new()
+            });
+        }
+        let message = request.json();
+        if message["method"] != "tools/call" {
+            return answer(&message["id"], &json!({ "tools": [{ "name": "look" }] }));
+        }
+        id.clone_from(&message["id"]);
+        events("id: e1\nretry: 10\ndata: \n\n")
+    });
+    let url = server.url() + "/mcp/one/";
+    let report = measured(&[&url, "--tool", "look", "--connections", "1", "--for", "300ms"], 0);
+    assert!(report["endpoints"][0]["total"]["right"].as_u64() > Some(0));
+    let folder = TempDir::new().unwrap();
+    let token = folder.path().join("token");
+    fs::write(&token, Token::generate(TokenClass::Grant).unwrap().expose()).unwrap();
+    let mut call = tollbook();
+    let called = call.args(["call", "look", "--gateway", &url, "--token-file"]).arg(token).output();
+    assert!(called.as_ref().unwrap().status.success(), "{called:?}");
 }

@@ -24,6 +24,7 @@ mod durability;
 mod fixture;
 mod listen;
 mod load;
+mod load_mix;
 mod misconfiguration;
 mod ownership;
 mod parsed_conditions;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::histogram::{Bin, within};
-use crate::report::{EndpointResults, SliceReport};
+use crate::histogram::{Bin, LatencyHistogram, within};
+use crate::report::{LoadReport, SliceReport};
 
 /// The name and version of a comparison's JSON format.
 pub(crate) const FORM: &str = "tollbook.load-comparison/1";
@@ -57,13 +57,13 @@ pub(crate) enum Significance {
     TooFew,
 }
 
-/// The figures that are compared: name, unit, and which quantile it is, if it is one.
-const FIGURES: [(&str, &str, Option<f64>); 4] = [
-    ("answers", "a second", None),
-    ("p50", "ms", Some(0.5)),
-    ("p90", "ms", Some(0.9)),
-    ("p99", "ms", Some(0.99)),
-];
+/// A figure that is compared: its name, and its quantile, or `None` for the responses per second.
+type ComparedFigure = (&'static str, Option<f64>);
+
+const CALL_FIGURES: [ComparedFigure; 4] =
+    [("answers", None), ("p50", Some(0.5)), ("p90", Some(0.9)), ("p99", Some(0.99))];
+const DECISION_FIGURES: [ComparedFigure; 3] =
+    [("decision p50", Some(0.5)), ("decision p99", Some(0.99)), ("decision p99.9", Some(0.999))];
 
 /// A run cut into blocks for resampling. Each `Vec<f64>` has one entry per block.
 struct RunSamples {
@@ -74,46 +74,72 @@ struct RunSamples {
     seconds: Vec<f64>,
 }
 
-/// Compares two endpoints of one run, which took turns, or those of two runs.
-pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool) -> Comparison {
-    let rates =
-        |run: &EndpointResults| run.slices.iter().map(|slice| slice.rate).collect::<Vec<_>>();
+/// Compares the two endpoints of one report. `None` if it has only one.
+pub fn compare_endpoints(report: &LoadReport) -> Option<Comparison> {
+    let [one, other] = &report.endpoints[..] else {
+        return None;
+    };
+    let took_turns = !report.setup.one_after_another;
+    Some(compare(report.compared_slices(one), report.compared_slices(other), took_turns))
+}
+
+/// Compares the last endpoints of two reports.
+pub fn compare_runs(one: &LoadReport, other: &LoadReport) -> Comparison {
+    let [one, other] = [one, other]
+        .map(|report| report.endpoints.last().map_or(&[][..], |last| report.compared_slices(last)));
+    compare(one, other, false)
+}
+
+fn compare(one: &[SliceReport], other: &[SliceReport], took_turns: bool) -> Comparison {
+    let rates = |run: &[SliceReport]| run.iter().map(|slice| slice.rate).collect::<Vec<_>>();
     let climbs = rates(one).windows(2).any(|two| two.first() != two.last());
     // Runs with the same rising rates are paired too, step by step.
     let is_paired = took_turns || (climbs && rates(one) == rates(other));
-    let shorter = one.slices.len().min(other.slices.len());
-    let parts = |run: &EndpointResults| {
-        let all = run.slices.len();
-        RunSamples::of(run.slices.get(..if is_paired { shorter } else { all }))
+    let shorter = one.len().min(other.len());
+    let samples = |times: fn(&SliceReport) -> &LatencyHistogram| {
+        [one, other].map(|run| {
+            let slices = if is_paired { run.split_at(shorter).0 } else { run };
+            RunSamples::of(slices, times)
+        })
     };
-    let one = parts(one);
-    let other = parts(other);
+    let mut figures = bootstrap(&samples(|slice| &slice.times_us), &CALL_FIGURES, is_paired);
+    let decisions = samples(|slice| &slice.decisions_us);
+    if decisions.iter().all(|run| !run.bins.is_empty()) {
+        figures.extend(bootstrap(&decisions, &DECISION_FIGURES, is_paired));
+    }
+    Comparison { form: FORM, method: METHOD, figures }
+}
+
+fn bootstrap(
+    runs: &[RunSamples; 2],
+    figures: &[ComparedFigure],
+    is_paired: bool,
+) -> Vec<ComparedMetric> {
+    let [one, other] = runs;
     let mut chance = SeededRandom(0x746f_6c6c_626f_6f6b);
-    let mut drawn: Vec<Vec<f64>> = vec![Vec::with_capacity(DRAWS); FIGURES.len()];
+    let mut drawn: Vec<Vec<f64>> = vec![Vec::with_capacity(DRAWS); figures.len()];
     let are_enough = one.len().min(other.len()) >= PARTS.1;
     for _ in 0..if are_enough { DRAWS } else { 0 } {
         let of_one = chance.draw(one.len());
         let of_other = if is_paired { of_one.clone() } else { chance.draw(other.len()) };
-        let figures = one.figures(&of_one).into_iter().zip(other.figures(&of_other));
-        for (drawn, (one, other)) in drawn.iter_mut().zip(figures) {
+        let both = one.figures(figures, &of_one).into_iter().zip(other.figures(figures, &of_other));
+        for (drawn, (one, other)) in drawn.iter_mut().zip(both) {
             drawn.extend(one.zip(other).map(|(one, other)| other - one));
         }
     }
-    let all_one = vec![1.0; one.len()];
-    let all_other = vec![1.0; other.len()];
-    let both = one.figures(&all_one).into_iter().zip(other.figures(&all_other));
-    let rows = FIGURES.into_iter().zip(both).zip(drawn);
-    let figures = rows.map(|(((name, unit, quantile), (a, b)), drawn)| {
+    let whole = |run: &RunSamples| run.figures(figures, &vec![1.0; run.len()]);
+    let rows = figures.iter().zip(whole(one).into_iter().zip(whole(other))).zip(drawn);
+    let compared = rows.map(|((&(name, quantile), (a, b)), drawn)| {
         let beyond = |run: &RunSamples| {
             let calls: f64 = run.calls.iter().sum();
             quantile.is_none_or(|quantile| calls * (1.0 - quantile) >= BEYOND_MIN)
         };
-        let interval = if beyond(&one) && beyond(&other) { interval(drawn) } else { None };
+        let interval = if beyond(one) && beyond(other) { interval(drawn) } else { None };
         let estimate = a.zip(b).map(|(a, b)| b - a);
         let difference = estimate.zip(interval);
         ComparedMetric {
             name,
-            unit,
+            unit: if quantile.is_some() { "ms" } else { "a second" },
             one: a,
             other: b,
             difference: difference.map(|(by, (low, high))| [by, low, high]),
@@ -125,7 +151,7 @@ pub fn compare(one: &EndpointResults, other: &EndpointResults, took_turns: bool)
             },
         }
     });
-    Comparison { form: FORM, method: METHOD, figures: figures.collect() }
+    compared.collect()
 }
 
 /// The interval that contains 95 % of the resamples.
@@ -138,14 +164,13 @@ fn interval(mut drawn: Vec<f64>) -> Option<(f64, f64)> {
 }
 
 impl RunSamples {
-    fn of(slices: Option<&[SliceReport]>) -> Self {
-        let slices = slices.unwrap_or_default();
+    fn of(slices: &[SliceReport], times: fn(&SliceReport) -> &LatencyHistogram) -> Self {
         let groups: Vec<&[SliceReport]> =
             slices.chunks(slices.len().div_ceil(PARTS.0).max(1)).collect();
         let mut bins: BTreeMap<u64, (Bin, Vec<f64>)> = BTreeMap::new();
         let mut calls = vec![0.0; groups.len()];
         for (part, group) in groups.iter().enumerate() {
-            for bin in group.iter().flat_map(|slice| slice.times_us.bins()) {
+            for bin in group.iter().flat_map(|slice| times(slice).bins()) {
                 let row = bins.entry(bin.from);
                 let (_, row) = row.or_insert_with(|| (bin, vec![0.0; groups.len()]));
                 for counts in [&mut *row, &mut calls] {
@@ -172,7 +197,7 @@ impl RunSamples {
     }
 
     /// The metrics of a resample in which each block occurs as often as `times` says.
-    fn figures(&self, times: &[f64]) -> Vec<Option<f64>> {
+    fn figures(&self, figures: &[ComparedFigure], times: &[f64]) -> Vec<Option<f64>> {
         let weigh = |counts: &[f64]| -> f64 {
             let both = counts.iter().zip(times);
             both.map(|(count, times)| count * times).sum()
@@ -188,7 +213,7 @@ impl RunSamples {
                 us.map(|us| us / 1_000.0)
             }
         };
-        FIGURES.iter().map(|(_, _, quantile)| figure(*quantile)).collect()
+        figures.iter().map(|(_, quantile)| figure(*quantile)).collect()
     }
 }
 
@@ -222,11 +247,9 @@ impl SeededRandom {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::histogram::LatencyHistogram;
-    use crate::report::LoadSummary;
 
     /// A run of `slices` slices whose calls take about `us` microseconds; `seed` sets the noise.
-    fn run(slices: u32, us: u64, seed: u64) -> EndpointResults {
+    fn run(slices: u32, us: u64, seed: u64) -> Vec<SliceReport> {
         let mut weather = SeededRandom(seed);
         let slice = |at: u32| {
             let mut times = LatencyHistogram::default();
@@ -243,21 +266,7 @@ mod tests {
                 ..SliceReport::default()
             }
         };
-        let slices: Vec<SliceReport> = (0..slices).map(slice).collect();
-        EndpointResults {
-            name: None,
-            url: String::new(),
-            server: String::new(),
-            revision: String::new(),
-            called: String::new(),
-            total: LoadSummary::of(&slices),
-            faults: Vec::new(),
-            connections: 1,
-            answer_bytes: 0,
-            messages_before: 0,
-            steps: Vec::new(),
-            slices,
-        }
+        (0..slices).map(slice).collect()
     }
 
     fn decisions(comparison: &Comparison) -> Vec<Significance> {
@@ -279,6 +288,20 @@ mod tests {
         assert_eq!(decisions(&compare(&one, &one, true)), [Chance; 4]);
     }
 
+    #[test]
+    fn decision_times_are_compared_if_both_runs_have_them() {
+        let with_decisions = |us: u64, seed: u64| {
+            let mut slices = run(60, 1_000, seed);
+            for (slice, decided) in slices.iter_mut().zip(run(60, us, seed)) {
+                slice.decisions_us = decided.times_us;
+            }
+            slices
+        };
+        let found = compare(&with_decisions(10, 1), &with_decisions(400, 2), false);
+        assert_eq!(decisions(&found)[4..], [Significance::Higher; 3]);
+        assert_eq!(compare(&run(60, 10, 1), &with_decisions(10, 2), false).figures.len(), 4);
+    }
+
     /// About one in twenty pairs of equivalent runs is a false positive.
     #[test]
     fn false_positives_are_rare() {
@@ -296,7 +319,7 @@ mod tests {
         let short = compare(&run(4, 1_000, 1), &run(40, 9_000, 2), false);
         assert_eq!(decisions(&short), [Significance::TooFew; 4]);
         let mut few = run(40, 1_000, 1);
-        for slice in &mut few.slices {
+        for slice in &mut few {
             slice.times_us = LatencyHistogram::default();
             slice.times_us.record(1_000);
         }

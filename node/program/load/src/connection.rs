@@ -2,20 +2,18 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
 use rustls_pki_types::ServerName;
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
-use url::{Position, Url};
 
+use tollbook_mcp::client::ResumePoint;
 use tollbook_mcp::inspect::{ServerMessage, inspect};
 use tollbook_mcp::sse::Splitter;
-use tollbook_upstream::{Target, TargetError, trust};
+use tollbook_upstream::{Target, trust};
 
 use crate::fault::{CallFault, KnownGoodResponse};
-use crate::requests::EncodedRequest;
 use crate::steps::{ServerTiming, TIMING_COMMENT};
 use crate::wire::{LoadSocket, Socket, Unsent};
 
@@ -24,11 +22,10 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// The most addresses of one host name that are tried.
 const ADDRESSES_MAX: usize = 8;
 
-/// An endpoint's address, looked up once.
-#[derive(Clone)]
-pub(crate) struct ResolvedEndpoint {
-    url: Url,
-    addresses: Arc<[SocketAddr]>,
+/// A URL whose host has been looked up.
+pub(crate) struct ResolvedUrl {
+    pub(crate) target: Target,
+    addresses: Vec<SocketAddr>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
@@ -39,16 +36,6 @@ pub enum ConnectionReuse {
     No,
     /// Connections are reused, as real clients do.
     Yes,
-}
-
-/// Why an endpoint's address cannot be resolved.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum EndpointResolveError {
-    #[error("cannot resolve the host name")]
-    Name(#[source] io::Error),
-    /// The URL is invalid.
-    #[error(transparent)]
-    Url(#[from] TargetError),
 }
 
 /// A connection to an endpoint, with its last response.
@@ -68,48 +55,22 @@ pub(crate) struct ResponseDetails {
     /// The number of messages that preceded the response in its stream.
     pub(crate) before: u64,
     pub(crate) timing: Option<ServerTiming>,
+    /// Set if the stream has ended before the response, and can be resumed.
+    pub(crate) resume: Option<ResumePoint>,
 }
 
-/// The result of sending a request.
-#[derive(Debug)]
-pub(crate) enum SendResult {
-    Heard(ResponseDetails),
-    Fault(CallFault),
-    /// The connection was closed before any byte of the request was sent.
-    Not,
-}
-
-impl ResolvedEndpoint {
-    pub(crate) async fn find(text: &str) -> Result<Self, EndpointResolveError> {
-        Target::parse(text)?;
-        let url = Url::parse(text).map_err(TargetError::Unreadable)?;
-        let host = url.host_str().unwrap_or_default();
+impl ResolvedUrl {
+    pub(crate) async fn find(target: Target) -> io::Result<Self> {
+        let host = target.host();
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let port = url.port_or_known_default().unwrap_or_default();
-        let found = lookup_host((host, port)).await.map_err(EndpointResolveError::Name)?;
-        let tls = if url.scheme() == "https" {
-            let invalid = |error| {
-                EndpointResolveError::Name(io::Error::new(io::ErrorKind::InvalidInput, error))
-            };
-            let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
-            Some((TlsConnector::from(trust().config), name))
+        let addresses = lookup_host((host, target.port())).await?.take(ADDRESSES_MAX).collect();
+        let tls = if target.is_tls() {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            Some((TlsConnector::from(target.tls_config(&trust().config)), name))
         } else {
             None
         };
-        Ok(Self { addresses: found.take(ADDRESSES_MAX).collect(), tls, url })
-    }
-
-    /// The URL without its query, where some servers expect a secret.
-    pub(crate) fn shown(&self) -> String {
-        self.url[..Position::AfterPath].to_owned()
-    }
-
-    /// The request target and the `Host` header.
-    pub(crate) fn target(&self) -> Result<(&str, HeaderValue), TargetError> {
-        let host = &self.url[Position::BeforeHost..Position::AfterPort];
-        let host = HeaderValue::from_str(host);
-        let host = host.map_err(|_odd| TargetError::Unreadable(url::ParseError::IdnaError))?;
-        Ok((&self.url[Position::BeforePath..], host))
+        Ok(Self { target, addresses, tls })
     }
 
     pub(crate) async fn connect(&self, kept: ConnectionReuse) -> io::Result<LoadConnection> {
@@ -143,7 +104,13 @@ impl LoadConnection {
         response: &ResponseDetails,
         id: &str,
     ) -> Result<(), CallFault> {
-        self.known.check_response(response.status, &self.message, id)
+        match self.known.check_response(response.status, &self.message, id) {
+            // The error for a hidden tool looks like a server's, but its steps show the denial.
+            Err(CallFault::Error) if response.timing.as_ref().is_some_and(|it| it.is_denied) => {
+                Err(CallFault::Denied)
+            }
+            checked => checked,
+        }
     }
 
     /// Whether the next request can be sent on it.
@@ -151,30 +118,29 @@ impl LoadConnection {
         self.wire.is_open()
     }
 
-    /// Sends a request and reads up to the response to `id`.
-    pub(crate) async fn round_trip(&mut self, request: &EncodedRequest, id: &str) -> SendResult {
+    /// Sends a request and reads up to the response to `id`. `resume` says where a stream that the
+    /// request continues had got to.
+    pub(crate) async fn round_trip(
+        &mut self,
+        request: &[u8],
+        id: &str,
+        resume: ResumePoint,
+    ) -> Result<ResponseDetails, CallFault> {
         self.message.clear();
-        match self.wire.send(request.bytes()).await {
-            Ok(()) => {}
-            Err(Unsent::Whole) => return SendResult::Not,
-            Err(Unsent::Part) => return SendResult::Fault(CallFault::Broken),
-        }
-        match self.hear(id).await {
-            Ok(response) => SendResult::Heard(response),
-            Err(fault) => SendResult::Fault(fault),
-        }
-    }
-
-    async fn hear(&mut self, id: &str) -> Result<ResponseDetails, CallFault> {
+        self.wire.send(request).await.map_err(|unsent| match unsent {
+            Unsent::Whole => CallFault::NoConnection,
+            Unsent::Part => CallFault::Broken,
+        })?;
         let head = self.wire.head().await?;
         let mut response = ResponseDetails {
             status: head.status,
             session: head.session,
             before: 0,
             timing: head.timing,
+            resume: None,
         };
         if head.is_events {
-            response.before = self.read_events(id, &mut response.timing).await?;
+            self.read_events(id, resume, &mut response).await?;
             return Ok(response);
         }
         while self.wire.more(&mut self.message).await? {
@@ -185,21 +151,24 @@ impl LoadConnection {
         Ok(response)
     }
 
-    /// Reads a stream up to the response, and returns how many messages preceded it. Requests from
-    /// the server are ignored, since this client offers no capabilities.
+    /// Reads a stream up to the response. Requests from the server are ignored, since this client
+    /// offers no capabilities.
     async fn read_events(
         &mut self,
         id: &str,
-        timing: &mut Option<ServerTiming>,
-    ) -> Result<u64, CallFault> {
+        mut resume: ResumePoint,
+        response: &mut ResponseDetails,
+    ) -> Result<(), CallFault> {
         let mut splitter = Splitter::new(ANSWER_BYTES_MAX);
-        let mut before = 0;
         let mut data = Vec::new();
         while self.wire.more(&mut data).await? {
             let events = splitter.push(&data).map_err(|_| CallFault::TooLarge)?;
             data.clear();
             let comments = events.iter().filter_map(|event| event.raw.strip_prefix(TIMING_COMMENT));
-            *timing = comments.filter_map(ServerTiming::parse).next_back().or(*timing);
+            if let Some(timing) = comments.filter_map(ServerTiming::parse).next_back() {
+                response.timing = Some(timing);
+            }
+            events.iter().for_each(|event| resume.note(event));
             let messages = events.into_iter().filter_map(|event| event.data);
             for message in messages.filter(|message| !message.is_empty()) {
                 let is_answer = match inspect(&message) {
@@ -213,12 +182,17 @@ impl LoadConnection {
                 // If no response comes, the stream's last message is checked in its place.
                 self.message = message.into();
                 if is_answer {
-                    return Ok(before);
+                    return Ok(());
                 }
-                before += 1;
+                response.before += 1;
             }
         }
-        if self.message.is_empty() { Err(CallFault::Broken) } else { Ok(before) }
+        if resume.last_event_id().is_some() {
+            response.resume = Some(resume);
+        } else if self.message.is_empty() {
+            return Err(CallFault::Broken);
+        }
+        Ok(())
     }
 
     /// Reads the rest of the body, so that the connection can be reused.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use tollbook_base::text::shown;
+use tollbook_mcp::CallFate;
 use tollbook_mcp::inspect::{ResponseClass, ServerMessage, inspect};
 
 /// The most characters shown of a server's error message.
@@ -15,13 +16,19 @@ const WORDS_MAX: usize = 200;
 /// The largest response that is cached as known to be good.
 const KNOWN_BYTES_MAX: usize = 64 << 10;
 
-/// Why a call failed.
+/// Why a call got no successful response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CallFault {
+    /// The gateway wants an approval first.
+    Asked,
     /// A result that requires more input from the user.
     AsksBack,
     /// The connection broke before the response was complete.
     Broken,
+    /// The temporary file of the calls cannot be read.
+    CallsUnreadable,
+    /// A rule, a limit or a lock of the gateway denied the call.
+    Denied,
     /// A JSON-RPC error.
     Error,
     /// No response before the timeout.
@@ -30,12 +37,16 @@ pub(crate) enum CallFault {
     NoConnection,
     /// A response with another request's ID.
     OtherId,
+    /// The gateway did not evaluate the call, or could not record it.
+    Rejected,
     /// An HTTP error status without a JSON-RPC error, or any 401 or 403.
     Status(StatusCode),
     /// A result with `isError`.
     ToolError,
     /// A response over the size limit.
     TooLarge,
+    /// The gateway allowed the call, and has no response of the server to pass on.
+    Unanswered,
     /// The body is not a JSON-RPC response.
     Unreadable,
     /// The call came too late to be sent: all connections were busy.
@@ -57,7 +68,11 @@ pub(crate) enum FaultKind {
 impl CallFault {
     pub(crate) fn kind(self) -> FaultKind {
         match self {
-            Self::AsksBack
+            Self::Asked
+            | Self::AsksBack
+            | Self::Denied
+            | Self::Rejected
+            | Self::Unanswered
             | Self::Error
             | Self::OtherId
             | Self::Status(_)
@@ -65,8 +80,19 @@ impl CallFault {
             | Self::TooLarge
             | Self::Unreadable => FaultKind::Wrong,
             Self::Broken | Self::Late | Self::NoConnection => FaultKind::Lost,
-            Self::Unsent => FaultKind::Unsent,
+            Self::CallsUnreadable | Self::Unsent => FaultKind::Unsent,
         }
+    }
+
+    /// Whether the endpoint turned the call away without evaluating it.
+    pub(crate) fn is_rejection(self) -> bool {
+        let is_refusal = |status: StatusCode| matches!(status.as_u16(), 401 | 403 | 429 | 503);
+        self == Self::Rejected || matches!(self, Self::Status(status) if is_refusal(status))
+    }
+
+    /// Whether it is a decision of the gateway's policy.
+    pub(crate) const fn is_decision(self) -> bool {
+        matches!(self, Self::Asked | Self::Denied)
     }
 
     /// Whether the time waited is a lower bound on the call's latency.
@@ -78,6 +104,11 @@ impl CallFault {
 impl fmt::Display for CallFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
+            Self::Asked => "needs approval",
+            Self::CallsUnreadable => "never sent: the temporary file of the calls cannot be read",
+            Self::Denied => "denied",
+            Self::Rejected => "rejected without being evaluated",
+            Self::Unanswered => "allowed, but the gateway has no response of the server",
             Self::AsksBack => "the tool asked for more input",
             Self::Broken => "the connection broke before the answer",
             Self::Error => "answered with an error",
@@ -94,6 +125,28 @@ impl fmt::Display for CallFault {
     }
 }
 
+/// The faults that a test takes for right responses.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ExpectedFaults {
+    None,
+    /// Denials, and requests for approval.
+    Decisions,
+    /// Also the server's own errors.
+    DecisionsAndErrors,
+}
+
+impl ExpectedFaults {
+    pub(crate) const fn contains(self, fault: CallFault) -> bool {
+        match self {
+            Self::None => false,
+            Self::Decisions => fault.is_decision(),
+            Self::DecisionsAndErrors => {
+                fault.is_decision() || matches!(fault, CallFault::Error | CallFault::ToolError)
+            }
+        }
+    }
+}
+
 /// A cached successful response. Most servers repeat the same response except for its ID, and
 /// comparing bytes is ten times faster than parsing them.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +156,7 @@ pub(crate) struct KnownGoodResponse {
 }
 
 impl KnownGoodResponse {
-    /// Like [`judged`], and caches a successful response.
+    /// Like [`check_response`], and caches a successful response.
     pub(crate) fn check_response(
         &mut self,
         status: StatusCode,
@@ -116,9 +169,9 @@ impl KnownGoodResponse {
         check_response(status, message, id)?;
         self.answer.clear();
         // Cache only if the ID occurs once; otherwise the wrong occurrence could be compared.
-        let mut places = std::str::from_utf8(message).unwrap_or_default().match_indices(id);
-        if let (Some((id_at, _)), None) = (places.next(), places.next())
-            && message.len() <= KNOWN_BYTES_MAX
+        let mut places = memchr::memmem::find_iter(message, id);
+        if message.len() <= KNOWN_BYTES_MAX
+            && let (Some(id_at), None) = (places.next(), places.next())
         {
             self.answer.extend_from_slice(message);
             self.id_at = id_at;
@@ -153,7 +206,7 @@ pub(crate) fn check_response(
     }
 }
 
-pub(crate) fn is_about_token(status: StatusCode) -> bool {
+fn is_about_token(status: StatusCode) -> bool {
     [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status)
 }
 
@@ -165,8 +218,8 @@ fn evaluate(message: &[u8], id: &str) -> Result<(), CallFault> {
     let class = match answer.class {
         ResponseClass::Ok => Ok(()),
         ResponseClass::InputRequired => Err(CallFault::AsksBack),
-        ResponseClass::RpcError => Err(CallFault::Error),
-        ResponseClass::ToolError => Err(CallFault::ToolError),
+        ResponseClass::RpcError => Err(stated_by_gateway(message).unwrap_or(CallFault::Error)),
+        ResponseClass::ToolError => Err(stated_by_gateway(message).unwrap_or(CallFault::ToolError)),
     };
     match answer.id {
         Some(given) if given.token() == id => class,
@@ -174,6 +227,19 @@ fn evaluate(message: &[u8], id: &str) -> Result<(), CallFault> {
         None => class,
         Some(_) => Err(CallFault::OtherId),
     }
+}
+
+/// What a gateway states about a call in a response of its own.
+fn stated_by_gateway(message: &[u8]) -> Option<CallFault> {
+    let value: Value = serde_json::from_slice(message).ok()?;
+    let stated =
+        CallFate::stated_in(value.get("result").or_else(|| value.pointer("/error/data"))?)?;
+    Some(match stated {
+        CallFate::Denied => CallFault::Denied,
+        CallFate::Pending => CallFault::Asked,
+        CallFate::Undecided => CallFault::Rejected,
+        CallFate::NotSent | CallFate::MayHaveRun | CallFate::Ran => CallFault::Unanswered,
+    })
 }
 
 /// The server's own error message, made safe for a terminal and with the token removed.

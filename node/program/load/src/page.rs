@@ -6,31 +6,38 @@ use tollbook_base::text::escaped;
 use crate::chart::{Colour, Curve, HorizontalAxis, bars, svg};
 use crate::compare::{Comparison, Significance};
 use crate::report::{DATA_BEGIN, DATA_END, EndpointResults, LoadReport, LoadSummary, SliceReport};
-use crate::show;
+use crate::show::{self, FigureTable};
 use crate::steps::StepSummary;
+use crate::thresholds::ThresholdResult;
+use crate::verdict;
 
 const STYLE: &str = include_str!("page.css");
 
 /// One of the one or two endpoints that a page shows.
 struct PageSubject<'r> {
     name: &'r str,
+    report: &'r LoadReport,
     measured: &'r EndpointResults,
 }
 
 /// The page of one run.
-pub fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> String {
-    let subjects: Vec<PageSubject<'_>> = report
-        .endpoints
-        .iter()
-        .map(|measured| PageSubject {
-            name: measured.name.as_deref().unwrap_or_default(),
-            measured,
-        })
-        .collect();
+pub fn of_run(
+    report: &LoadReport,
+    comparison: Option<&Comparison>,
+    thresholds: &[ThresholdResult],
+) -> String {
+    let subjects = Vec::from_iter(report.endpoints.iter().map(|measured| PageSubject {
+        name: measured.name.as_deref().unwrap_or_default(),
+        report,
+        measured,
+    }));
     let begun = report.begun.get(..16).unwrap_or(&report.begun);
     let how = format!("{}; started {} UTC", show::setup(report), begun.replace('T', " "));
     let mut out = head(&subjects, &how);
-    body(&subjects, comparison, &report.warnings(), &mut out);
+    for threshold in thresholds {
+        out += &notice(if threshold.has_passed { "good" } else { "bad" }, &threshold.text);
+    }
+    body(&subjects, comparison, &verdict::warnings(report), &mut out);
     // Escaping `<` leaves the JSON equivalent, and stops it from closing the `script` element.
     let data = serde_json::to_string(report).unwrap_or_default();
     out += &format!("{DATA_BEGIN}{}{DATA_END}\n", data.replace('<', "\\u003c"));
@@ -40,14 +47,14 @@ pub fn of_run(report: &LoadReport, comparison: Option<&Comparison>) -> String {
 /// The page of two runs that are compared.
 pub fn of_two(
     names: [&str; 2],
-    runs: [&EndpointResults; 2],
+    runs: [&LoadReport; 2],
     comparison: &Comparison,
     warnings: &[String],
 ) -> String {
-    let [one, other] = runs;
-    let [name, other_name] = names;
-    let subjects =
-        [PageSubject { name, measured: one }, PageSubject { name: other_name, measured: other }];
+    let subjects = names.into_iter().zip(runs).filter_map(|(name, report)| {
+        Some(PageSubject { name, report, measured: report.endpoints.last()? })
+    });
+    let subjects = Vec::from_iter(subjects);
     let mut out = head(&subjects, "comparison of two runs");
     body(&subjects, Some(comparison), warnings, &mut out);
     out + "</body>\n</html>\n"
@@ -79,39 +86,81 @@ fn body(
     warnings: &[String],
     out: &mut String,
 ) {
-    for PageSubject { name, measured } in subjects {
-        let total = &measured.total;
-        let class = match (total.failed(), total.right) {
-            (0, 1..) => "good",
-            (_, 0) => "bad",
-            _ => "look",
+    for PageSubject { name, report, measured } in subjects {
+        let result = report.result_of(measured).filter(|stage| stage.shortfall.is_none());
+        let limits = verdict::limits(report, measured);
+        let class = match result {
+            None => "bad",
+            Some(stage) if stage.total.unexpected() > 0 || !limits.is_empty() => "look",
+            Some(_) => "good",
         };
         let colon = if name.is_empty() { "" } else { ": " };
-        let verdict = escaped(&format!("{name}{colon}{}", show::verdict(measured)));
-        *out += &format!("<p class=\"verdict {class}\">{verdict}</p>\n");
+        *out += &notice(class, &format!("{name}{colon}{}", verdict::sentence(report, measured)));
+        for text in [verdict::counts(measured)].into_iter().chain(limits) {
+            *out += &format!("<p>{}</p>\n", with_code(&text));
+        }
     }
     for warning in warnings {
-        let parts = warning.split('`').enumerate().map(|(at, part)| match at % 2 {
-            0 => escaped(part),
-            _ => format!("<code>{}</code>", escaped(part)),
-        });
-        let warning: String = parts.collect();
-        *out += &format!("<p class=\"verdict look\">{warning}</p>\n");
+        *out += &notice("look", warning);
     }
     if let Some(comparison) = comparison {
         differences(subjects, comparison, out);
     }
-    *out += &over_time(subjects);
-    let rates: Vec<Vec<(f64, LoadSummary)>> =
-        subjects.iter().map(|subject| subject.measured.by_rate()).collect();
-    if rates.iter().any(|rates| rates.len() > 1) {
-        *out += &over_rate(subjects, &rates);
+    if subjects.iter().any(|subject| subject.measured.by_rate().len() > 1) {
+        *out += &over_rate(subjects);
     }
-    for (subject, rates) in subjects.iter().zip(&rates) {
-        figures(subject, rates, out);
-        steps(&subject.measured.steps, out);
+    // A search jumps between rates, so its course says nothing.
+    if !subjects.iter().any(|subject| subject.report.is_search()) {
+        *out += &over_time(subjects);
+    }
+    for subject in subjects {
+        *out += &subject.heading("Results");
+        *out += &table(&show::rates_table(subject.measured));
+        steps(subject, out);
+        if !subject.measured.rules.is_empty() {
+            *out += &subject.heading("Rules that decided");
+            *out += &table(&show::rules_table(subject.measured));
+        }
     }
     faults(subjects, out);
+}
+
+impl PageSubject<'_> {
+    fn heading(&self, title: &str) -> String {
+        let colon = if self.name.is_empty() { "" } else { ": " };
+        format!("<h2>{title}{colon}{}</h2>\n", escaped(self.name))
+    }
+}
+
+/// A framed text.
+fn notice(class: &str, text: &str) -> String {
+    format!("<p class=\"verdict {class}\">{}</p>\n", with_code(text))
+}
+
+/// Escapes a text in which backticks mark code.
+fn with_code(text: &str) -> String {
+    let parts = text.split('`').enumerate().map(|(at, part)| match at % 2 {
+        0 => escaped(part),
+        _ => format!("<code>{}</code>", escaped(part)),
+    });
+    parts.collect()
+}
+
+fn table(table: &FigureTable) -> String {
+    let row = |tag: &str, cells: Vec<&str>| {
+        let cells = cells.into_iter().zip(&table.heads).map(|(cell, head)| {
+            let is_text = ["decision", "result", "rule", "step"].contains(head);
+            let class = if is_text { "" } else { " class=\"n\"" };
+            format!("<{tag}{class}>{}</{tag}>", escaped(cell))
+        });
+        format!("<tr>{}</tr>\n", String::from_iter(cells))
+    };
+    let rows = table.rows.iter().map(|cells| row("td", cells.iter().map(String::as_str).collect()));
+    format!(
+        "<div class=\"scroll\"><table>\n<thead>{}</thead>\n<tbody>\n{}</tbody>\n</table></div>\n",
+        row("th", table.heads.clone()),
+        String::from_iter(rows)
+    )
 }
 
 /// The curves to draw: four quantiles for one endpoint, or p50 and p99 for each of two.
@@ -124,6 +173,7 @@ fn curves(
     const P90: Figure = ("p90", |figures| figures.p90_ms);
     const P99: Figure = ("p99", |figures| figures.p99_ms);
     const LONGEST: Figure = ("longest", |figures| figures.longest_ms);
+    const DECISION: Figure = ("decision p99", |figures| figures.decision_p99_ms);
     let curve = |subject: usize, (name, figure): Figure, colour, is_dashed| {
         let whose = subjects.get(subject).map_or("", |subject| subject.name);
         Curve {
@@ -133,13 +183,17 @@ fn curves(
             points: points(subject, figure),
         }
     };
-    if subjects.len() == 1 {
-        return vec![
+    if let [only] = subjects {
+        let mut curves = vec![
             curve(0, LONGEST, Colour::Grey, false),
             curve(0, P99, Colour::Orange, false),
             curve(0, P90, Colour::Green, false),
             curve(0, P50, Colour::Blue, false),
         ];
+        if only.measured.total.decision_p99_ms.is_some() {
+            curves.push(curve(0, DECISION, Colour::Orange, true));
+        }
+        return curves;
     }
     let colours = [Colour::Blue, Colour::Orange];
     let both = colours.into_iter().enumerate();
@@ -159,10 +213,10 @@ fn over_time(subjects: &[PageSubject<'_>]) -> String {
     svg("Latency over time", HorizontalAxis::Time, &curves(subjects, points), &[])
 }
 
-fn over_rate(subjects: &[PageSubject<'_>], rates: &[Vec<(f64, LoadSummary)>]) -> String {
+fn over_rate(subjects: &[PageSubject<'_>]) -> String {
     let points = |subject: usize, figure: fn(&LoadSummary) -> Option<f64>| {
-        let rates = rates.get(subject).into_iter().flatten();
-        rates.map(|(rate, figures)| (*rate, figure(figures))).collect()
+        let rates = subjects.get(subject).into_iter().flat_map(|it| it.measured.by_rate());
+        rates.map(|figures| (figures.rate, figure(&figures.total))).collect()
     };
     svg("Latency by request rate", HorizontalAxis::Rate, &curves(subjects, points), &[])
 }
@@ -193,31 +247,9 @@ fn differences(subjects: &[PageSubject<'_>], comparison: &Comparison, out: &mut 
     *out += &format!("</tbody>\n</table></div>\n<p class=\"soft\">{}</p>\n", comparison.method);
 }
 
-/// Writes one endpoint's results as a table, with a row for each rate and one for the total.
-fn figures(subject: &PageSubject<'_>, rates: &[(f64, LoadSummary)], out: &mut String) {
-    let name = match subject.name {
-        "" => "Figures".to_owned(),
-        name => format!("Results: {}", escaped(name)),
-    };
-    *out += &format!(
-        "<h2>{name}</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>calls due per \
-         second</th><th class=\"n\">calls</th><th class=\"n\">failed</th><th class=\"n\">responses \
-         per second</th><th class=\"n\">p50</th><th class=\"n\">p90</th><th \
-         class=\"n\">p99</th><th class=\"n\">p99.9</th><th \
-         class=\"n\">longest</th></tr></thead>\n<tbody>\n"
-    );
-    let several = if rates.len() > 1 { Vec::from_iter(rates.iter()) } else { Vec::new() };
-    let several = several.into_iter().map(|(rate, figures)| (show::digits(*rate), figures));
-    let total = ("all".to_owned(), &subject.measured.total);
-    for (rate, figures) in several.chain([total]) {
-        let cells = show::cells(figures).map(|cell| format!("<td class=\"n\">{cell}</td>"));
-        *out += &format!("<tr><th>{rate}</th>{}</tr>\n", cells.concat());
-    }
-    *out += "</tbody>\n</table></div>\n";
-}
-
 /// Writes the gateway's steps as a chart and a table, if it has reported them.
-fn steps(steps: &[StepSummary], out: &mut String) {
+fn steps(subject: &PageSubject<'_>, out: &mut String) {
+    let steps = show::shown_steps(subject.report, subject.measured);
     if steps.is_empty() {
         return;
     }
@@ -225,15 +257,18 @@ fn steps(steps: &[StepSummary], out: &mut String) {
         let colour = if step.denied { Colour::Orange } else { Colour::Blue };
         (format!("{}: {}", step.subject(), step.step.name()), colour, step.p50_ms)
     };
-    *out += "<h2>Time in the gateway</h2>\n";
-    *out += &bars("Median of each step", &steps.iter().map(bar).collect::<Vec<_>>());
-    let heads = show::STEP_HEADS.map(|head| format!("<th class=\"n\">{head}</th>")).concat();
-    *out += &format!("<div class=\"scroll\"><table>\n<thead><tr>{heads}</tr></thead>\n<tbody>\n");
-    for step in steps {
-        let cells = show::step_cells(step).map(|cell| format!("<td class=\"n\">{cell}</td>"));
-        *out += &format!("<tr>{}</tr>\n", cells.concat());
-    }
-    *out += "</tbody>\n</table></div>\n";
+    let title = match subject.report.result_of(subject.measured) {
+        Some(stage) => {
+            format!(
+                "Median of each step at {} calls per second",
+                show::digits(stage.reached_rate())
+            )
+        }
+        None => "Median of each step".to_owned(),
+    };
+    *out += &subject.heading("Time in the gateway");
+    *out += &bars(&title, &steps.iter().map(bar).collect::<Vec<_>>());
+    *out += &table(&show::steps_table(steps));
 }
 
 fn faults(subjects: &[PageSubject<'_>], out: &mut String) {
@@ -242,7 +277,7 @@ fn faults(subjects: &[PageSubject<'_>], out: &mut String) {
     }
     *out += "<h2>Failures</h2>\n<div class=\"scroll\"><table>\n<thead><tr><th>failure</th>\
              <th>first server message</th><th class=\"n\">calls</th></tr></thead>\n<tbody>\n";
-    for PageSubject { name, measured } in subjects {
+    for PageSubject { name, measured, report: _ } in subjects {
         for seen in &measured.faults {
             *out += &format!(
                 "<tr><td>{}</td><td>{}</td><td class=\"n\">{}</td></tr>\n",

@@ -1,48 +1,35 @@
-//! The schedule of calls: a constant, stepped or ramped rate, or a closed loop. Two endpoints that
-//! are compared take turns.
+//! The schedule of one stage's calls: a constant or ramped rate, or a closed loop. Two endpoints
+//! that are compared take turns.
 
 use std::time::Duration;
 
 use crate::clock::SECOND;
 
 /// The approximate number of time slices for which a run collects separate statistics.
-const SLICES: usize = 100;
+const SLICES: u64 = 100;
+/// The fewest slices of a stage, so that its start can be compared with its end.
+const SLICES_MIN: u64 = 3;
 /// The shortest slice that is worth a point of a curve.
 const SLICE_MIN: u64 = SECOND / 10;
-/// The minimum and maximum number of turns for each of two endpoints.
+/// The minimum and maximum number of turns for each of two endpoints, in all stages together.
 const ROUNDS: (u64, u64) = (10, 60);
 /// The length of a turn, unless that puts their number outside [`ROUNDS`].
 const TURN: u64 = SECOND;
 
-/// How often a call is due.
+/// A part of a run, after which all calls end before the next part begins.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Pace {
-    /// Closed loop: each connection sends its next call when it gets a response.
-    Closed,
-    /// A constant number of calls per second.
-    Steady(f64),
-    /// From one rate to another, in equal steps.
-    Steps {
-        /// Calls per second in the first step.
-        from: f64,
-        /// Calls per second in the last step.
-        to: f64,
-        /// At least two.
-        steps: u32,
-    },
-    /// From one rate to another, linearly.
-    Ramp {
-        /// Calls per second at the start.
-        from: f64,
-        /// Calls per second at the end.
-        to: f64,
-    },
+pub(crate) struct LoadStage {
+    /// Calls per second at its start and its end. `None` in a closed loop.
+    pub(crate) rate: Option<(f64, f64)>,
+    pub(crate) length: Duration,
+    /// About how many stages the run has. They share its slices and turns.
+    pub(crate) of: u64,
 }
 
 /// A stretch of time in which an endpoint is called.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct LoadPeriod {
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the stage began.
     pub(crate) begin: u64,
     pub(crate) length: u64,
     /// Calls per second at its start and its end. `None` in a closed loop.
@@ -63,20 +50,20 @@ pub(crate) struct LoadPlan {
 /// A call that is due.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct DueCall {
-    /// The call's number, from 0, which is unique for the endpoint.
+    /// The call's number, from 0, which is unique for the endpoint and stage.
     pub(crate) number: u64,
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the stage began.
     pub(crate) at: u64,
     pub(crate) slice: usize,
 }
 
-/// The calls of one thread, in their order.
+/// The calls of one worker, in their order.
 #[derive(Debug)]
 pub(crate) struct Schedule<'p> {
     plan: &'p LoadPlan,
     span: usize,
     next: u64,
-    /// The number of threads; each takes every n-th call.
+    /// The number of workers; each takes every n-th call.
     every: u64,
 }
 
@@ -90,62 +77,34 @@ pub(crate) enum NextAction {
     Over,
 }
 
-impl Pace {
-    /// The rates at the start and the end of each stage.
-    fn stages(self) -> Vec<Option<(f64, f64)>> {
-        match self {
-            Self::Closed => vec![None],
-            Self::Steady(rate) => vec![Some((rate, rate))],
-            Self::Ramp { from, to } => vec![Some((from, to))],
-            Self::Steps { from, to, steps } => {
-                let last = f64::from(steps.saturating_sub(1).max(1));
-                let rate = |step| from + (to - from) * f64::from(step) / last;
-                (0..steps).map(|step| Some((rate(step), rate(step)))).collect()
-            }
-        }
-    }
-
-    /// The most calls that are due in a second.
-    pub(crate) fn most(self) -> Option<f64> {
-        let stages = self.stages().into_iter().flatten();
-        stages.map(|(from, to)| from.max(to)).reduce(f64::max)
-    }
-}
-
 impl LoadPlan {
-    /// One plan for each endpoint; all of them together take `length`.
-    pub(crate) fn of(pace: Pace, length: Duration, endpoints: u64) -> Vec<Self> {
-        let stages = pace.stages();
-        let all = u64::try_from(length.as_nanos()).unwrap_or(u64::MAX);
-        let stages_len = u64::try_from(stages.len()).unwrap_or(1);
-        let turns = match endpoints {
+    /// One plan for each endpoint; all of them together take the stage's length.
+    pub(crate) fn of(stage: LoadStage, endpoints: u64) -> Vec<Self> {
+        let length = u64::try_from(stage.length.as_nanos()).unwrap_or(u64::MAX);
+        let rounds = match endpoints {
             0 | 1 => 1,
             several => {
-                let rounds = (all / TURN / several).clamp(ROUNDS.0, ROUNDS.1);
-                rounds.div_ceil(stages_len).saturating_mul(several)
+                let of_run = length.saturating_mul(stage.of) / TURN / several;
+                of_run.clamp(ROUNDS.0, ROUNDS.1).div_ceil(stage.of)
             }
         };
-        let turn = all / stages_len / turns;
-        let spans = turns.saturating_mul(stages_len) / endpoints.max(1);
-        let slices = u64::try_from(SLICES).unwrap_or(1);
-        let parts = (slices / spans.max(1)).min(turn / SLICE_MIN).max(1);
+        let turns = rounds * endpoints.max(1);
+        let turn = length / turns;
+        let parts = (SLICES / stage.of / rounds).min(turn / SLICE_MIN);
+        let parts = parts.max(SLICES_MIN.div_ceil(rounds));
         let plan = |endpoint| {
             let mut spans: Vec<LoadPeriod> = Vec::new();
-            for (stage, rate) in (0..).zip(&stages) {
-                let mine = (0..turns).filter(|turn| endpoint_of_turn(*turn, endpoints) == endpoint);
-                for at in mine {
-                    let before = spans.last().map_or(0, |span| span.first + span.calls);
-                    let begin = (stage * turns + at) * turn;
-                    let rate = rate.map(|rate| part_of(rate, at, turns));
-                    spans.push(LoadPeriod::new(begin, turn, rate, before));
-                }
+            for at in (0..turns).filter(|turn| endpoint_of_turn(*turn, endpoints) == endpoint) {
+                let before = spans.last().map_or(0, |span| span.first + span.calls);
+                let rate = stage.rate.map(|rate| part_of(rate, at, turns));
+                spans.push(LoadPeriod::new(at * turn, turn, rate, before));
             }
             Self { spans, parts }
         };
         (0..endpoints).map(plan).collect()
     }
 
-    /// When it is over, in nanoseconds since the run began.
+    /// When it is over, in nanoseconds since the stage began.
     pub(crate) fn end(&self) -> u64 {
         self.spans.last().map_or(0, LoadPeriod::end)
     }
@@ -168,9 +127,9 @@ impl LoadPlan {
         })
     }
 
-    /// The calls of one of several threads.
-    pub(crate) fn schedule(&self, thread: u64, threads: u64) -> Schedule<'_> {
-        Schedule { plan: self, span: 0, next: thread, every: threads.max(1) }
+    /// The calls of one of several workers.
+    pub(crate) fn schedule(&self, worker: u64, workers: u64) -> Schedule<'_> {
+        Schedule { plan: self, span: 0, next: worker, every: workers.max(1) }
     }
 
     /// The next action at this time, in a closed loop.
@@ -279,14 +238,17 @@ mod tests {
         dues.map(|due| due.at as f64 / SECOND as f64).collect()
     }
 
-    fn one(pace: Pace, length: u64) -> LoadPlan {
-        let mut plans = LoadPlan::of(pace, Duration::from_secs(length), 1);
-        plans.pop().expect("there is one endpoint")
+    fn stage(rate: Option<(f64, f64)>, seconds: u64) -> LoadStage {
+        LoadStage { rate, length: Duration::from_secs(seconds), of: 1 }
+    }
+
+    fn one(rate: (f64, f64), seconds: u64) -> LoadPlan {
+        LoadPlan::of(stage(Some(rate), seconds), 1).pop().expect("there is one endpoint")
     }
 
     #[test]
     fn a_steady_rate_is_even_and_threads_share_it() {
-        let plan = one(Pace::Steady(4.0), 2);
+        let plan = one((4.0, 4.0), 2);
         let all = seconds(plan.schedule(0, 1));
         assert_eq!(all, [0.0, 0.25, 0.5, 0.75, 1.0, 1.25, 1.5, 1.75]);
         assert_eq!(plan.calls(), Some(8));
@@ -298,7 +260,7 @@ mod tests {
     #[test]
     fn a_ramp_has_as_many_calls_as_its_mean_rate() {
         for (from, to) in [(0.0, 100.0), (100.0, 0.0), (20.0, 80.0)] {
-            let plan = one(Pace::Ramp { from, to }, 10);
+            let plan = one((from, to), 10);
             assert_eq!(plan.calls(), Some(500));
             let all = seconds(plan.schedule(0, 1));
             assert!(all.is_sorted());
@@ -309,21 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn steps_climb_to_the_last_rate_and_each_has_slices_of_its_own() {
-        let steps = Pace::Steps { from: 10.0, to: 40.0, steps: 4 };
-        let plan = one(steps, 8);
-        assert_eq!(plan.calls(), Some(200));
-        let rates: Vec<f64> = plan.slices().filter_map(|(_, _, rate)| rate).collect();
-        assert_eq!(rates.len(), 4 * 20);
-        assert_eq!((rates[0], rates[20], rates[79]), (10.0, 20.0, 40.0));
-        let last = plan.schedule(0, 1).last().map(|due| due.slice);
-        assert_eq!(last, Some(79));
-        assert_eq!(steps.most(), Some(40.0));
-    }
-
-    #[test]
     fn two_endpoints_take_turns_and_are_never_called_at_once() {
-        let plans = LoadPlan::of(Pace::Closed, Duration::from_secs(20), 2);
+        let plans = LoadPlan::of(stage(None, 20), 2);
         let [one, other] = plans.as_slice() else {
             panic!("two endpoints: {plans:?}");
         };

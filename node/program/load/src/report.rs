@@ -1,11 +1,13 @@
-//! The JSON report of a run, a public format that `docs/reference/monitoring.md` describes. All
+//! The JSON report of a run, a public format that `docs/reference/load-tests.md` describes. All
 //! displayed figures derive from it, so a saved report shows the same results later.
 
 use serde::{Deserialize, Serialize};
 
+use tollbook_base::text::shown;
+
 use crate::fault::FaultKind;
 use crate::histogram::LatencyHistogram;
-use crate::steps::StepSummary;
+use crate::steps::{PolicyLimit, StepSummary};
 
 /// The name and version of the format. Fields may be added, but none changes its meaning.
 pub(crate) const FORM: &str = "tollbook.load/1";
@@ -27,20 +29,23 @@ pub struct LoadReport {
     /// How long calls were made.
     pub seconds: f64,
     /// Whether a signal stopped the run early.
-    pub(crate) stopped: bool,
+    pub stopped: bool,
     pub(crate) setup: Setup,
+    /// In the stage that has limited the rate.
     pub(crate) generator: Generator,
-    /// One endpoint, or the direct server and the gateway.
+    /// One endpoint, the direct server and the gateway, or one for each of two policies.
     pub endpoints: Vec<EndpointResults>,
 }
 
 /// How calls were made.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
-    /// `closed`, `steady`, `steps` or `ramp`.
+    /// `closed`, `steady`, `steps`, `ramp` or `search`.
     pub(crate) pace: String,
-    /// Calls per second at the start and at the end. `None` in a closed loop.
+    /// Calls per second at the start and at the end. `None` in a closed loop and in a search.
     pub(crate) rate: Option<(f64, f64)>,
+    /// The highest p99 at which a rate counts as sustained.
+    pub(crate) p99_max_ms: Option<f64>,
     /// The most connections that may be open to an endpoint.
     pub(crate) connections: usize,
     pub(crate) threads: usize,
@@ -48,14 +53,17 @@ pub(crate) struct Setup {
     pub(crate) new_connections: bool,
     /// The timeout for a response, and for sending a call once it is due.
     pub(crate) timeout_seconds: f64,
-    /// The size of a request's body.
+    /// The size of the first request's body.
     pub(crate) request_bytes: usize,
     /// Whether error responses count as successes.
     pub(crate) accept_errors: bool,
+    /// Whether two endpoints had a whole run each, and did not take turns.
+    #[serde(default)]
+    pub(crate) one_after_another: bool,
 }
 
 /// Whether the generator itself kept up.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Generator {
     /// The fraction of the time for which the busiest thread used the CPU.
     pub(crate) busy: f64,
@@ -66,19 +74,29 @@ pub(crate) struct Generator {
 /// The results for one endpoint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct EndpointResults {
-    /// `direct` or `gate`, where there are two.
+    /// `direct`, `gate` or a policy's file, where there are two.
     pub name: Option<String>,
-    /// The URL without its query.
+    /// The URLs without their queries.
     pub url: String,
     /// The server's name and version, as it reports them.
     pub server: String,
     /// The protocol's revision.
     pub revision: String,
-    /// The tool, or the method if the call is not a tool call.
+    /// The tool, the method if the call is not a tool call, or the size of a mix.
     pub called: String,
+    #[serde(default)]
+    pub users: usize,
     /// For other readers of the file; Tollbook recomputes it from the slices.
     pub total: LoadSummary,
     pub faults: Vec<SeenFault>,
+    #[serde(default)]
+    pub rules: Vec<DecidingRule>,
+    /// What the calls need of the policy's rate limits, if the policy is known.
+    #[serde(default)]
+    pub demands: Vec<LimitDemand>,
+    /// Denials that the gateway has delayed, and only counted.
+    #[serde(default)]
+    pub(crate) delayed_denials: u64,
     /// The most connections that were open at once.
     pub connections: usize,
     /// The total size of all successful responses, without headers.
@@ -88,7 +106,74 @@ pub struct EndpointResults {
     /// Where the gateway spent the time. Empty unless it has sent `Server-Timing`.
     #[serde(default)]
     pub steps: Vec<StepSummary>,
+    /// In the order in which they ran. A report of 1.2.0 has none.
+    #[serde(default)]
+    pub stages: Vec<StageReport>,
     pub(crate) slices: Vec<SliceReport>,
+}
+
+/// A part of the run, after which all calls ended before the next part began.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StageReport {
+    /// The scheduled calls per second, or the highest of a ramp. `None` in a closed loop.
+    pub rate: Option<f64>,
+    /// `None` if the rate was sustained.
+    pub shortfall: Option<Shortfall>,
+    pub total: LoadSummary,
+    pub steps: Vec<StepSummary>,
+    pub rules: Vec<DecidingRule>,
+    /// The most connections that were open at once.
+    pub(crate) connections: usize,
+    pub(crate) generator: Generator,
+}
+
+/// Why a stage's rate was not sustained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Shortfall {
+    /// Too many calls got no expected response.
+    Failures,
+    /// Calls arrived faster than they were served.
+    Backlog,
+    /// The p99 was above the stated one.
+    Latency,
+    /// A signal cut the stage short.
+    Stopped,
+}
+
+/// The calls that one rule has denied, or sent for approval.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DecidingRule {
+    pub asked: bool,
+    /// Its name if the gateway sends `Server-Timing`, and otherwise its message.
+    pub rule: String,
+    pub calls: u64,
+    /// The share of all calls that have the tools of these.
+    pub(crate) share_of_tools: f64,
+    pub(crate) limit: Option<PolicyLimit>,
+}
+
+/// How much the calls of a mix add to a limit's counter.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LimitDemand {
+    pub counter: String,
+    pub limit: PolicyLimit,
+    /// The average over all calls.
+    pub per_call: f64,
+}
+
+/// Calls by how they ended. Each is in one class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallCounts {
+    /// With a successful result.
+    pub allowed: u64,
+    pub denied: u64,
+    /// Sent for approval.
+    pub asked: u64,
+    /// With an error of the server, or without a response.
+    pub failed: u64,
+    /// Turned away without being evaluated.
+    pub rejected: u64,
 }
 
 /// The calls that failed in one way.
@@ -107,16 +192,24 @@ pub struct SliceReport {
     /// Seconds since the run began.
     pub(crate) at: f64,
     pub(crate) seconds: f64,
+    /// The index of its stage.
+    #[serde(default)]
+    pub(crate) stage: usize,
     /// The scheduled calls per second. `None` in a closed loop.
     pub(crate) rate: Option<f64>,
     pub(crate) right: u64,
     pub(crate) wrong: u64,
     pub(crate) lost: u64,
     pub(crate) unsent: u64,
+    /// `None` in a report of 1.2.0.
+    pub(crate) counts: Option<CallCounts>,
     /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(crate) came: u64,
     /// Latencies, measured from when each call was due. For a call that timed out, the time waited.
     pub(crate) times_us: LatencyHistogram,
+    /// The times of the gateway's decisions, if it has sent them.
+    #[serde(default)]
+    pub(crate) decisions_us: LatencyHistogram,
 }
 
 /// Summary statistics for any part of a run.
@@ -127,6 +220,8 @@ pub struct LoadSummary {
     pub(crate) wrong: u64,
     pub lost: u64,
     pub(crate) unsent: u64,
+    /// `None` in a report of 1.2.0.
+    pub counts: Option<CallCounts>,
     /// Successful responses per second.
     pub per_second: f64,
     pub(crate) mean_ms: Option<f64>,
@@ -135,6 +230,9 @@ pub struct LoadSummary {
     pub p99_ms: Option<f64>,
     pub(crate) p999_ms: Option<f64>,
     pub(crate) longest_ms: Option<f64>,
+    pub(crate) decision_p50_ms: Option<f64>,
+    pub(crate) decision_p99_ms: Option<f64>,
+    pub(crate) decision_p999_ms: Option<f64>,
 }
 
 /// Why a file cannot be read as a report.
@@ -162,7 +260,7 @@ impl LoadReport {
         if head.form != FORM {
             let is_ours = head.form.starts_with("tollbook.load/");
             return Err(if is_ours {
-                let form = tollbook_base::text::shown(&head.form, 40);
+                let form = shown(&head.form, 40);
                 ReportReadError::Newer { form }
             } else {
                 ReportReadError::Other(None)
@@ -184,42 +282,58 @@ impl LoadReport {
         Ok(report)
     }
 
-    /// Whether every endpoint had calls, and all of them succeeded.
-    pub fn is_good(&self) -> bool {
-        let good =
-            |one: &EndpointResults| one.total.right > 0 && one.total.right == one.total.calls;
-        self.endpoints.iter().all(good)
+    /// One report of two runs that differ only in what `names` says.
+    #[must_use]
+    pub fn followed_by(mut self, other: Self, names: [&str; 2]) -> Self {
+        self.endpoints.extend(other.endpoints);
+        for (endpoint, name) in self.endpoints.iter_mut().zip(names) {
+            endpoint.name = Some(shown(name, TEXT_MAX));
+        }
+        self.seconds += other.seconds;
+        self.stopped |= other.stopped;
+        self.setup.one_after_another = true;
+        self
     }
 
-    /// Warnings that the generator itself may have distorted the results.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        let Generator { busy, behind_p99_ms } = self.generator;
-        let p50 = self.endpoints.iter().filter_map(|one| one.total.p50_ms);
-        let p50 = p50.fold(f64::INFINITY, f64::min);
-        // A delay that is small compared with the median latency does not matter.
-        if behind_p99_ms > BEHIND_MS && behind_p99_ms > p50 / 10.0 {
-            warnings.push(format!(
-                "the load generator fell behind its schedule: 1 % of calls were sent more than \
-                 {behind_p99_ms:.1} ms late, which inflates the latencies; use more `--threads` or \
-                 a dedicated machine"
-            ));
+    /// Whether the run has found what it looked for: a sustained rate in a search, and otherwise
+    /// only successful calls.
+    pub fn is_good(&self) -> bool {
+        self.endpoints.iter().all(|one| match self.is_search() {
+            true => one.sustained_stage().is_some(),
+            false => one.total.right > 0 && one.total.right == one.total.calls,
+        })
+    }
+
+    pub(crate) fn is_search(&self) -> bool {
+        self.setup.pace == "search"
+    }
+
+    /// Whether the run has tried several rates, each in a stage.
+    pub(crate) fn tries_rates(&self) -> bool {
+        let has_stages = self.endpoints.iter().all(|one| !one.stages.is_empty());
+        has_stages && (self.is_search() || self.setup.pace == "steps")
+    }
+
+    /// The stage that stands for an endpoint's run: the only one, or the highest that was
+    /// sustained.
+    pub fn result_of<'e>(&self, endpoint: &'e EndpointResults) -> Option<&'e StageReport> {
+        match self.tries_rates() {
+            true => endpoint.sustained_stage().map(|(_, stage)| stage),
+            false => endpoint.stages.first(),
         }
-        if busy > BUSY {
-            warnings.push(format!(
-                "the load generator was busy {:.0} % of the time, so it may be the bottleneck; use \
-                 more `--threads` or a dedicated machine",
-                busy * 100.0
-            ));
+    }
+
+    /// The slices by which an endpoint is compared with another. Two searches try different rates,
+    /// so only their results can be compared.
+    pub(crate) fn compared_slices<'e>(&self, endpoint: &'e EndpointResults) -> &'e [SliceReport] {
+        if !self.is_search() {
+            return &endpoint.slices;
         }
-        warnings
+        let sustained = endpoint.sustained_stage().map(|(index, _)| index);
+        let mut stages = endpoint.slices.chunk_by(|one, next| one.stage == next.stage);
+        stages.find(|slices| slices.first().map(|it| it.stage) == sustained).unwrap_or_default()
     }
 }
-
-/// A generator delay above this causes a warning.
-const BEHIND_MS: f64 = 1.0;
-/// A thread that is busy for more than this fraction of the time counts as saturated.
-const BUSY: f64 = 0.9;
 
 #[derive(Deserialize)]
 struct ReportHeader {
@@ -232,13 +346,41 @@ impl EndpointResults {
         let own = [&mut self.url, &mut self.server, &mut self.revision, &mut self.called];
         let seen = self.faults.iter_mut();
         let seen = seen.flat_map(|seen| std::iter::once(&mut seen.what).chain(&mut seen.words));
-        for text in own.into_iter().chain(&mut self.name).chain(seen) {
-            *text = tollbook_base::text::shown(text, TEXT_MAX);
+        let rules = self.stages.iter_mut().flat_map(|stage| &mut stage.rules);
+        let rules = rules.chain(&mut self.rules).map(|rule| &mut rule.rule);
+        for text in own.into_iter().chain(&mut self.name).chain(seen).chain(rules) {
+            *text = shown(text, TEXT_MAX);
         }
     }
 
-    /// The figures of each rate: of each step, or of parts of a ramp.
-    pub fn by_rate(&self) -> Vec<(f64, LoadSummary)> {
+    /// The sustained stage with the highest rate, and its index.
+    pub(crate) fn sustained_stage(&self) -> Option<(usize, &StageReport)> {
+        let sustained = self.stages.iter().enumerate().filter(|(_, it)| it.shortfall.is_none());
+        sustained.max_by(|(_, one), (_, other)| one.reached_rate().total_cmp(&other.reached_rate()))
+    }
+
+    /// The stage that shows why no higher rate was sustained: the lowest above the highest
+    /// sustained one, or else the last.
+    pub(crate) fn limiting_stage(&self) -> Option<&StageReport> {
+        let sustained = self.sustained_stage().and_then(|(_, stage)| stage.rate);
+        let above = self.stages.iter().filter(|stage| stage.rate > sustained);
+        // Of a stage and its repetition, `min_by` takes the first that it sees.
+        let lowest =
+            above.rev().min_by(|one, other| one.reached_rate().total_cmp(&other.reached_rate()));
+        lowest.or_else(|| self.stages.last())
+    }
+
+    /// The figures of each rate, from the lowest: of each stage, or of parts of a ramp.
+    pub(crate) fn by_rate(&self) -> Vec<RateFigures> {
+        if self.stages.len() > 1 {
+            let mut found = Vec::from_iter(self.stages.iter().map(|stage| RateFigures {
+                rate: stage.reached_rate(),
+                total: stage.total.clone(),
+                result: stage.shortfall.map_or("sustained", Shortfall::text),
+            }));
+            found.sort_by(|one, other| one.rate.total_cmp(&other.rate));
+            return found;
+        }
         let rates = self.slices.iter().filter_map(|slice| slice.rate);
         let mut distinct: Vec<f64> = rates.collect();
         distinct.dedup();
@@ -250,14 +392,65 @@ impl EndpointResults {
                 |slice: &&SliceReport| slice.rate.is_some_and(|rate| group.contains(&rate));
             let slices: Vec<&SliceReport> = self.slices.iter().filter(of_group).collect();
             let rate = group.iter().sum::<f64>() / group.len().max(1) as f64;
-            found.push((rate, LoadSummary::of(slices)));
+            found.push(RateFigures { rate, total: LoadSummary::of(slices), result: "" });
         }
         found
     }
 }
 
+/// A row of the table of rates, and a point of their chart.
+pub(crate) struct RateFigures {
+    pub(crate) rate: f64,
+    pub(crate) total: LoadSummary,
+    /// Empty for a part of a ramp.
+    pub(crate) result: &'static str,
+}
+
+impl StageReport {
+    /// The scheduled calls per second, or those that a closed loop has achieved.
+    pub fn reached_rate(&self) -> f64 {
+        self.rate.unwrap_or(self.total.per_second)
+    }
+
+    /// The share of its calls that rate limits and quotas have denied.
+    pub(crate) fn limited_share(&self) -> f64 {
+        let limits = self.rules.iter().filter(|rule| rule.limit.is_some());
+        limits.map(|rule| rule.calls as f64).sum::<f64>() / self.total.calls.max(1) as f64
+    }
+}
+
+impl Shortfall {
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Failures => "calls did not succeed",
+            Self::Backlog => "calls queued up",
+            Self::Latency => "the p99 was too high",
+            Self::Stopped => "the run was stopped",
+        }
+    }
+}
+
+impl CallCounts {
+    pub(crate) const NAMES: [&str; 5] = ["allowed", "denied", "asked", "failed", "rejected"];
+
+    /// In the order of [`Self::NAMES`].
+    pub(crate) const fn all(self) -> [u64; 5] {
+        [self.allowed, self.denied, self.asked, self.failed, self.rejected]
+    }
+
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self {
+            allowed: self.allowed.saturating_add(other.allowed),
+            denied: self.denied.saturating_add(other.denied),
+            asked: self.asked.saturating_add(other.asked),
+            failed: self.failed.saturating_add(other.failed),
+            rejected: self.rejected.saturating_add(other.rejected),
+        }
+    }
+}
+
 /// The most characters of a text in a report.
-const TEXT_MAX: usize = 2_000;
+pub(crate) const TEXT_MAX: usize = 2_000;
 /// The most rates in a table or a curve.
 const RATES_MAX: usize = 20;
 
@@ -269,8 +462,9 @@ impl SliceReport {
 
 impl LoadSummary {
     pub fn of<'s>(slices: impl IntoIterator<Item = &'s SliceReport>) -> Self {
-        let mut figures = Self::default();
+        let mut figures = Self { counts: Some(CallCounts::default()), ..Self::default() };
         let mut times = LatencyHistogram::default();
+        let mut decisions = LatencyHistogram::default();
         let mut seconds = 0.0;
         let mut came = 0;
         for slice in slices {
@@ -279,11 +473,15 @@ impl LoadSummary {
             figures.wrong += slice.wrong;
             figures.lost += slice.lost;
             figures.unsent += slice.unsent;
+            figures.counts = figures.counts.zip(slice.counts).map(|(sum, more)| sum.plus(more));
             times.add(&slice.times_us);
+            decisions.add(&slice.decisions_us);
             seconds += slice.seconds;
             came += slice.came;
         }
         let millis = |us: Option<f64>| us.map(|us| us.round() / 1_000.0);
+        // A decision is so short that each microsecond has a bin, whose middle would round up.
+        let decision_ms = |quantile| decisions.quantile(quantile).map(|us| us.floor() / 1_000.0);
         Self {
             per_second: if seconds > 0.0 { came as f64 / seconds } else { 0.0 },
             mean_ms: millis(times.mean()),
@@ -292,12 +490,15 @@ impl LoadSummary {
             p99_ms: millis(times.quantile(0.99)),
             p999_ms: millis(times.quantile(0.999)),
             longest_ms: millis(times.longest()),
+            decision_p50_ms: decision_ms(0.5),
+            decision_p99_ms: decision_ms(0.99),
+            decision_p999_ms: decision_ms(0.999),
             ..figures
         }
     }
 
     /// The number of calls without a successful response.
-    pub(crate) fn failed(&self) -> u64 {
+    pub(crate) fn unexpected(&self) -> u64 {
         self.wrong + self.lost + self.unsent
     }
 }

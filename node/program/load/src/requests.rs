@@ -1,210 +1,255 @@
-//! Builds requests for both the session-based and the stateless MCP revisions. The bytes are built
-//! once; each call changes only its fixed-width ID.
+//! Writes the requests of a run, for both the session-based and the stateless MCP revisions. What
+//! does not change from call to call is prepared once.
 
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use http::{HeaderMap, HeaderName, HeaderValue};
-use serde_json::{Map, Value, json};
+use std::io::Write as _;
+use std::sync::Arc;
 
+use http::HeaderValue;
+use memchr::memmem::Finder;
+use serde_json::{Value, json};
+
+use tollbook_mcp::client::{ClientIntroduction, INITIALIZED};
 use tollbook_mcp::headers::mirrored;
-use tollbook_mcp::methods::{TOOLS_CALL, mirrored_param};
+use tollbook_mcp::methods::{TOOLS_CALL, TOOLS_LIST};
 use tollbook_mcp::{Era, Version};
+use tollbook_upstream::Target;
 use tollbook_upstream::header_params::HeaderParams;
-use tollbook_upstream::headers::{BOTH_FORMS, JSON, PROTOCOL_VERSION, SESSION_ID};
 
+use crate::calls::{CallMix, MixedCall, UNIQUE};
+
+/// The load generator's name for servers.
+pub(crate) const CLIENT_NAME: &str = "tollbook-load";
+/// The ID of `initialize`, which no call has.
+pub(crate) const INITIALIZE_ID: &str = "0";
 /// The first id. Servers that keep ids in 32 bits have room for a thousand million calls.
 const FIRST_ID: u64 = 1_000_000_000;
 /// Digits of each id.
 const ID_DIGITS: usize = 10;
 /// The most calls in a run, so that every ID has [`ID_DIGITS`] digits.
 pub(crate) const CALLS_MAX: u64 = 8_000_000_000;
+/// Ordinary words, because rules and detectors can skip a run of one letter too quickly.
+const PADDING: &[u8] = b" The parcel left our northern depot at noon, and should arrive by Friday.";
+const COMMON_HEADERS: &str = "accept: application/json, text/event-stream\r\n\
+                              content-type: application/json\r\n";
 
-const MCP_METHOD: HeaderName = HeaderName::from_static("mcp-method");
-const MCP_NAME: HeaderName = HeaderName::from_static("mcp-name");
-/// The `_meta` field that pads a request, where the tool does not see it.
-const PADDING: &str = "padding";
-
-/// What all requests to one endpoint have in common.
-#[derive(Clone, Debug)]
-pub(crate) struct RequestFactory {
-    /// The request target.
-    path: String,
+/// Writes the requests to one endpoint.
+#[derive(Debug)]
+pub(crate) struct RequestWriter {
     pub(crate) revision: Version,
-    headers: HeaderMap,
+    /// `None` if the request is `tools/list`.
+    pub(crate) calls: Option<Arc<CallMix>>,
+    /// For each tool of the calls, or the only one for `tools/list`.
+    templates: Vec<RequestTemplate>,
+    /// What follows the arguments.
+    body_end: String,
+    header_params: HeaderParams,
+    unique: Finder<'static>,
+    /// Added to a call's number, so that its unique text differs from those of earlier runs.
+    unique_base: u64,
 }
 
-/// A request that is sent many times.
-#[derive(Clone, Debug)]
-pub(crate) struct RequestTemplate {
-    path: String,
-    headers: HeaderMap,
-    /// The body before (`head`) and after (`tail`) the ID.
-    head: String,
-    tail: String,
+/// The parts of a request that depend only on its tool.
+#[derive(Debug)]
+struct RequestTemplate {
+    headers: String,
+    /// The body between the ID and the arguments.
+    body: String,
+    /// Whether the server wants some arguments copied into headers.
+    has_header_params: bool,
 }
 
-/// The bytes of a request, in which only the id changes.
-#[derive(Clone, Debug)]
-pub(crate) struct EncodedRequest {
-    bytes: Vec<u8>,
-    id_at: usize,
+/// Who sends a request, and where to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestRoute<'r> {
+    pub(crate) target: &'r Target,
+    pub(crate) authorization: Option<&'r HeaderValue>,
+    pub(crate) session: Option<&'r HeaderValue>,
 }
 
-impl RequestFactory {
-    /// `host` is the `Host` header. `token` is used only for the `Authorization` header.
-    pub(crate) fn new(path: &str, host: HeaderValue, token: Option<HeaderValue>) -> Self {
-        let agent = concat!("tollbook-load/", env!("CARGO_PKG_VERSION"));
-        let mut headers = HeaderMap::new();
-        headers.insert(HOST, host);
-        headers.insert(ACCEPT, BOTH_FORMS);
-        headers.insert(CONTENT_TYPE, JSON);
-        headers.insert(USER_AGENT, HeaderValue::from_static(agent));
-        if let Some(token) = token {
-            headers.insert(AUTHORIZATION, token);
+/// The buffers in which one connection's requests are written.
+#[derive(Debug, Default)]
+pub(crate) struct RequestBuffers {
+    pub(crate) call: MixedCall,
+    pub(crate) body: Vec<u8>,
+    /// The whole request.
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl RequestWriter {
+    /// `listed` are the endpoint's tools.
+    pub(crate) fn new(
+        revision: Version,
+        calls: Option<Arc<CallMix>>,
+        listed: &[Value],
+        unique_base: u64,
+    ) -> Self {
+        let header_params = HeaderParams::default();
+        let is_modern = revision.era() == Era::Modern;
+        if is_modern {
+            header_params.note(&json!({"result": {"tools": listed}}));
         }
-        Self { path: path.to_owned(), headers, revision: Version::V2026_07_28 }
-    }
-
-    /// A copy that uses another revision.
-    pub(crate) fn of(&self, revision: Version) -> Self {
-        let mut factory = self.clone();
-        factory.revision = revision;
-        factory
-    }
-
-    /// Builds a request. `arguments` says which arguments the tool wants copied into headers;
-    /// `bytes` is the minimum size of the body.
-    pub(crate) fn request(
-        &self,
-        method: &str,
-        params: &Value,
-        arguments: &HeaderParams,
-        bytes: usize,
-    ) -> RequestTemplate {
-        let mut meta = Map::new();
-        if self.revision.era() == Era::Modern {
-            for (key, value) in [
-                ("protocolVersion", self.revision.name().into()),
-                ("clientCapabilities", json!({})),
-                ("clientInfo", client()),
-            ] {
-                meta.insert(format!("io.modelcontextprotocol/{key}"), value);
-            }
-        }
-        let head = r#"{"jsonrpc":"2.0","id":"#;
-        let tail = |meta: &Map<String, Value>| {
-            let mut params = params.as_object().cloned().unwrap_or_default();
-            if !meta.is_empty() {
-                params.insert("_meta".to_owned(), meta.clone().into());
-            }
-            format!(r#","method":"{method}","params":{}}}"#, Value::from(params))
+        let mirror = |header: &str, text: &str| match is_modern {
+            true => format!("{header}: {}\r\n", mirrored(text)),
+            false => String::new(),
         };
-        let missing = |tail: &str| bytes.saturating_sub(head.len() + ID_DIGITS + tail.len());
-        let mut text = tail(&meta);
-        if missing(&text) > 0 {
-            meta.insert(PADDING.to_owned(), "".into());
-            let padding = "x".repeat(missing(&tail(&meta)));
-            meta.insert(PADDING.to_owned(), padding.into());
-            text = tail(&meta);
-        }
-        RequestTemplate {
-            path: self.path.clone(),
-            headers: self.headers_of(method, params, arguments),
-            head: head.to_owned(),
-            tail: text,
-        }
+        let of_tool = |name: &str| RequestTemplate {
+            headers: mirror("mcp-method", TOOLS_CALL) + &mirror("mcp-name", name),
+            body: format!(
+                r#","method":"{TOOLS_CALL}","params":{{"name":{},"arguments":"#,
+                json!(name)
+            ),
+            has_header_params: header_params.has_any_of(name),
+        };
+        let templates = match &calls {
+            Some(calls) => calls.tool_names().map(of_tool).collect(),
+            None => vec![RequestTemplate {
+                headers: mirror("mcp-method", TOOLS_LIST),
+                body: format!(r#","method":"{TOOLS_LIST}","params":{{"#),
+                has_header_params: false,
+            }],
+        };
+        let meta = ClientIntroduction::without_capabilities(CLIENT_NAME).stateless_meta();
+        let body_end = match (is_modern, &calls) {
+            (true, Some(_)) => format!(r#","_meta":{meta}}}}}"#),
+            (true, None) => format!(r#""_meta":{meta}}}}}"#),
+            (false, _) => "}}".to_owned(),
+        };
+        let unique = Finder::new(UNIQUE);
+        Self { revision, calls, templates, body_end, header_params, unique, unique_base }
     }
 
-    /// Builds a notification.
-    pub(crate) fn notification(&self, method: &str) -> RequestTemplate {
-        RequestTemplate {
-            path: self.path.clone(),
-            headers: self.headers_of(method, &Value::Null, &HeaderParams::default()),
-            head: format!(r#"{{"jsonrpc":"2.0","method":"{method}"}}"#),
-            tail: String::new(),
+    /// Writes the call with this number of the run into `buffers`, and returns its ID.
+    pub(crate) fn write_call(
+        &self,
+        number: u64,
+        users: u64,
+        route: RequestRoute<'_>,
+        buffers: &mut RequestBuffers,
+    ) -> std::io::Result<WrittenId> {
+        let RequestBuffers { call, body, bytes } = buffers;
+        if let Some(calls) = &self.calls {
+            calls.read(number, users, call)?;
         }
-    }
+        let template = self.templates.get(call.tool()).ok_or(std::io::ErrorKind::InvalidData)?;
+        let id = WrittenId::of(number);
+        body.clear();
+        body.extend_from_slice(br#"{"jsonrpc":"2.0","id":"#);
+        body.extend_from_slice(&id.0);
+        body.extend_from_slice(template.body.as_bytes());
+        let (before_padding, after_padding) = call.arguments();
+        self.write_varied(before_padding, number, body);
+        let pad_at = body.len();
+        self.write_varied(after_padding, number, body);
+        body.extend_from_slice(self.body_end.as_bytes());
+        if let Some(calls) = self.calls.as_ref().filter(|it| body.len() < it.request_bytes) {
+            pad(body, pad_at, calls.request_bytes);
+        }
 
-    fn headers_of(&self, method: &str, params: &Value, arguments: &HeaderParams) -> HeaderMap {
-        let mut headers = self.headers.clone();
-        // The revision is not agreed until `initialize` has a response.
-        if method != "initialize" {
-            headers.insert(PROTOCOL_VERSION, HeaderValue::from_static(self.revision.name()));
-        }
-        if self.revision.era() == Era::Legacy {
-            return headers;
-        }
-        let name = mirrored_param(method).and_then(|param| params.get(param)?.as_str());
-        for (header, text) in [(MCP_METHOD, Some(method)), (MCP_NAME, name)] {
-            if let Some(Ok(value)) = text.map(|text| HeaderValue::try_from(&*mirrored(text))) {
-                headers.insert(header, value);
+        bytes.clear();
+        self.write_head("POST", route, bytes);
+        bytes.extend_from_slice(template.headers.as_bytes());
+        if template.has_header_params {
+            for (name, value) in self.header_params.of(&serde_json::from_slice(body)?) {
+                write_header(name.as_str(), value.as_bytes(), bytes);
             }
         }
-        if method == TOOLS_CALL {
-            headers.extend(arguments.of(&json!({ "params": params })));
-        }
-        headers
-    }
-}
-
-impl RequestTemplate {
-    /// Bytes of its body.
-    pub(crate) fn len(&self) -> usize {
-        if self.tail.is_empty() {
-            self.head.len()
-        } else {
-            self.head.len() + ID_DIGITS + self.tail.len()
-        }
+        write_body(body, bytes);
+        Ok(id)
     }
 
-    /// The request as it is sent in a session, if there is one.
-    pub(crate) fn encode(&self, session: Option<&HeaderValue>) -> EncodedRequest {
-        let mut bytes = self.above("POST", session, self.len());
-        bytes.extend_from_slice(self.head.as_bytes());
-        let id_at = bytes.len();
-        if !self.tail.is_empty() {
-            bytes.extend_from_slice(&[b'0'; ID_DIGITS]);
-            bytes.extend_from_slice(self.tail.as_bytes());
+    /// Copies a part of the arguments, with the call's own text in place of each [`UNIQUE`].
+    fn write_varied(&self, mut arguments: &[u8], number: u64, body: &mut Vec<u8>) {
+        while let Some(at) = self.unique.find(arguments) {
+            let (before, rest) = arguments.split_at(at);
+            body.extend_from_slice(before);
+            // Hexadecimal, because a detector could take a long decimal for a card's number.
+            drop(write!(body, "{:x}", self.unique_base + number));
+            arguments = rest.split_at(UNIQUE.len()).1;
         }
-        EncodedRequest { bytes, id_at }
+        body.extend_from_slice(arguments);
     }
 
-    /// The `DELETE` request that ends a session.
-    pub(crate) fn delete_session(&self, session: &HeaderValue) -> EncodedRequest {
-        let bytes = self.above("DELETE", Some(session), 0);
-        let id_at = bytes.len();
-        EncodedRequest { bytes, id_at }
-    }
-
-    /// The request line and headers for a body of this length.
-    fn above(&self, method: &str, session: Option<&HeaderValue>, length: usize) -> Vec<u8> {
-        let mut bytes = format!("{method} {} HTTP/1.1\r\n", self.path).into_bytes();
-        let name = SESSION_ID;
-        let session = session.map(|session| (&name, session));
-        for (name, value) in self.headers.iter().chain(session) {
-            bytes.extend_from_slice(name.as_str().as_bytes());
-            bytes.extend_from_slice(b": ");
-            bytes.extend_from_slice(value.as_bytes());
-            bytes.extend_from_slice(b"\r\n");
-        }
-        bytes.extend_from_slice(format!("content-length: {length}\r\n\r\n").as_bytes());
+    pub(crate) fn initialize(&self, route: RequestRoute<'_>) -> Vec<u8> {
+        let params =
+            ClientIntroduction::without_capabilities(CLIENT_NAME).initialize_params(self.revision);
+        let body = format!(
+            r#"{{"jsonrpc":"2.0","id":{INITIALIZE_ID},"method":"initialize","params":{params}}}"#
+        );
+        // The revision is not agreed yet, so it is not sent as a header.
+        let mut bytes = Vec::new();
+        write_route("POST", route, &mut bytes);
+        write_body(body.as_bytes(), &mut bytes);
         bytes
     }
+
+    pub(crate) fn initialized(&self, route: RequestRoute<'_>) -> Vec<u8> {
+        self.whole("POST", route, INITIALIZED.as_bytes())
+    }
+
+    pub(crate) fn delete_session(&self, route: RequestRoute<'_>) -> Vec<u8> {
+        self.whole("DELETE", route, &[])
+    }
+
+    /// The request that continues a stream after this event.
+    pub(crate) fn resume(&self, route: RequestRoute<'_>, last_event_id: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.write_head("GET", route, &mut bytes);
+        write_header("last-event-id", last_event_id, &mut bytes);
+        write_body(&[], &mut bytes);
+        bytes
+    }
+
+    fn whole(&self, method: &str, route: RequestRoute<'_>, body: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.write_head(method, route, &mut bytes);
+        write_body(body, &mut bytes);
+        bytes
+    }
+
+    fn write_head(&self, method: &str, route: RequestRoute<'_>, bytes: &mut Vec<u8>) {
+        write_route(method, route, bytes);
+        write_header("mcp-protocol-version", self.revision.name().as_bytes(), bytes);
+    }
 }
 
-impl EncodedRequest {
-    /// Writes this call's ID into the request, and returns the ID.
-    pub(crate) fn number(&mut self, call: u64) -> WrittenId {
-        let id = WrittenId::of(call);
-        let place = self.bytes.get_mut(self.id_at..self.id_at + ID_DIGITS);
-        if let Some(place) = place {
-            place.copy_from_slice(&id.0);
-        }
-        id
+/// Inserts words at `at`, until the body has this size.
+fn pad(body: &mut Vec<u8>, at: usize, size: usize) {
+    let rest = body.split_off(at);
+    let end = size - rest.len();
+    while body.len() < end {
+        body.extend_from_slice(PADDING);
     }
+    body.truncate(end);
+    body.extend_from_slice(&rest);
+}
 
-    pub(crate) fn bytes(&self) -> &[u8] {
-        &self.bytes
+/// Writes the request line, and the headers that every request has.
+fn write_route(method: &str, route: RequestRoute<'_>, bytes: &mut Vec<u8>) {
+    for part in [method, " ", route.target.path().as_str(), " HTTP/1.1\r\n", COMMON_HEADERS] {
+        bytes.extend_from_slice(part.as_bytes());
     }
+    write_header("host", route.target.host_header().as_bytes(), bytes);
+    let agent = concat!("tollbook-load/", env!("CARGO_PKG_VERSION"));
+    write_header("user-agent", agent.as_bytes(), bytes);
+    for (name, value) in [("authorization", route.authorization), ("mcp-session-id", route.session)]
+    {
+        if let Some(value) = value {
+            write_header(name, value.as_bytes(), bytes);
+        }
+    }
+}
+
+fn write_header(name: &str, value: &[u8], bytes: &mut Vec<u8>) {
+    for part in [name.as_bytes(), b": ", value, b"\r\n"] {
+        bytes.extend_from_slice(part);
+    }
+}
+
+/// Ends the headers, and adds the body.
+fn write_body(body: &[u8], bytes: &mut Vec<u8>) {
+    // Writing to memory cannot fail.
+    drop(write!(bytes, "content-length: {}\r\n\r\n", body.len()));
+    bytes.extend_from_slice(body);
 }
 
 /// A call's ID as fixed-width decimal digits.
@@ -227,59 +272,56 @@ impl WrittenId {
     }
 }
 
-/// The load generator's `clientInfo`.
-pub(crate) fn client() -> Value {
-    json!({ "name": "tollbook-load", "version": env!("CARGO_PKG_VERSION") })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn template(revision: Version, name: &str, bytes: usize) -> RequestTemplate {
-        let host = HeaderValue::from_static("shelf.example");
-        let params = json!({ "name": name, "arguments": {} });
-        let factory = RequestFactory::new("/mcp", host, None).of(revision);
-        factory.request(TOOLS_CALL, &params, &HeaderParams::default(), bytes)
-    }
-
     /// The headers and body of the request for a call.
-    fn sent(template: &RequestTemplate, call: u64) -> (String, String) {
-        let mut request = template.encode(None);
-        request.number(call);
-        let text = String::from_utf8(request.bytes().to_vec()).expect("text");
-        let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
+    fn sent(revision: Version, arguments: &str, bytes: usize, number: u64) -> (String, String) {
+        let calls = Arc::new(CallMix::of_one("süß", arguments, bytes).unwrap());
+        let region = json!({"region": {"type": "string", "x-mcp-header": "Region"}});
+        let listed = [json!({"name": "süß", "inputSchema": {"properties": region}})];
+        let writer = RequestWriter::new(revision, Some(calls), &listed, 0xa000);
+        let target = Target::parse("http://shelf.example/mcp").unwrap();
+        let route = RequestRoute { target: &target, authorization: None, session: None };
+        let mut buffers = RequestBuffers::default();
+        writer.write_call(number, 1, route, &mut buffers).unwrap();
+        let text = String::from_utf8(buffers.bytes).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
         (head.to_owned(), body.to_owned())
     }
 
     #[test]
     fn a_stateless_call_mirrors_its_body_in_headers() {
-        let (head, body) = sent(&template(Version::V2026_07_28, "süß", 0), 7);
+        let (head, body) = sent(Version::V2026_07_28, r#"{"region":"eu-{{unique}}"}"#, 0, 7);
         for line in [
             "POST /mcp HTTP/1.1",
             "host: shelf.example",
             "mcp-protocol-version: 2026-07-28",
             "mcp-method: tools/call",
             "mcp-name: =?base64?c8O8w58=?=",
+            "mcp-param-region: eu-a007",
             &format!("content-length: {}", body.len()),
         ] {
             assert!(head.lines().any(|found| found == line), "{line}: {head}");
         }
-        let message: Value = serde_json::from_str(&body).expect("json");
+        let message: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(message["id"], 1_000_000_007);
         let version = "io.modelcontextprotocol/protocolVersion";
         assert_eq!(message["params"]["_meta"][version], "2026-07-28");
     }
 
     #[test]
-    fn a_padded_request_has_the_same_size_for_every_id() {
+    fn an_argument_is_padded_to_the_same_size_for_every_id() {
         for revision in [Version::V2025_06_18, Version::V2026_07_28] {
-            let template = template(revision, "t", 4096);
-            for call in [0, 999_999_999, CALLS_MAX] {
-                let (head, body) = sent(&template, call);
-                assert_eq!((body.len(), template.len()), (4096, 4096), "{revision:?}");
-                assert!(serde_json::from_str::<Value>(&body).is_ok());
-                assert!(!head.contains("mcp-session-id"));
+            for number in [0, 999_999_999, CALLS_MAX] {
+                let arguments = r#"{"note":"a long note {{unique}}","key":"{{unique}}"}"#;
+                let (_, body) = sent(revision, arguments, 4096, number);
+                assert_eq!(body.len(), 4096, "{revision:?}");
+                let message: Value = serde_json::from_str(&body).unwrap();
+                let arguments = &message["params"]["arguments"];
+                assert!(arguments["note"].as_str().unwrap().len() > 3_500);
+                assert_eq!(arguments["key"], format!("{:x}", 0xa000 + number));
             }
         }
     }

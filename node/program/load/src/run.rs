@@ -1,53 +1,53 @@
-//! Runs a load test on threads that start together, each with its own runtime and connections.
+//! Runs one stage of a load test, on threads that start together, each with its own runtime and
+//! connections.
 
 use std::io;
 use std::sync::{Arc, Barrier, OnceLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::BearerHeader;
-use crate::clock::{Timer, now, worked};
-use crate::connection::ConnectionReuse;
-use crate::plan::{LoadPlan, Schedule};
-use crate::probe::ProbedEndpoint;
-use crate::requests::RequestTemplate;
+use crate::clock::{now, worked};
+use crate::endpoint::LoadEndpoint;
+use crate::fault::ExpectedFaults;
+use crate::plan::{LoadPlan, LoadStage};
 use crate::stats::{LoadTally, RecentTally};
-use crate::worker::{EndpointWorker, OpenConnection};
+use crate::worker::{LoadWorker, WorkerShare};
 
 /// The approximate number of files that this process has open besides its connections.
 const OTHER_FILES: u64 = 64;
 
-/// One endpoint and its settings, shared by all threads.
-pub(crate) struct LoadEndpoint {
-    pub(crate) contact: ProbedEndpoint,
-    /// The name of the repeated tool or method.
-    pub(crate) called: String,
-    pub(crate) template: RequestTemplate,
-    pub(crate) plan: LoadPlan,
-    /// Connections that are open when the run begins, in all threads together.
-    pub(crate) lines_at_first: usize,
-    pub(crate) lines_max: usize,
-    pub(crate) kept: ConnectionReuse,
-    /// The timeout for a response once the call is sent, and for sending a call once it is due.
-    pub(crate) within: Duration,
-    pub(crate) accept_errors: bool,
-}
-
-pub(crate) struct LoadRun {
-    sites: Vec<LoadEndpoint>,
-    threads: usize,
-    /// One tally for each thread and endpoint.
-    tallies: Vec<Mutex<LoadTally>>,
+/// What the threads of one stage share.
+pub(crate) struct StageRun {
+    pub(crate) endpoints: Vec<StageEndpoint>,
+    pub(crate) settings: StageSettings,
     begin: OnceLock<u64>,
     ready: Barrier,
     /// Cancelled to stop making calls.
     pub(crate) stop: CancellationToken,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StageSettings {
+    pub(crate) threads: usize,
+    /// Connections to each endpoint that are open when the stage begins.
+    pub(crate) connections_at_first: usize,
+    pub(crate) connections_max: usize,
+    pub(crate) expected: ExpectedFaults,
+    /// How many calls the run has made to each endpoint before this stage.
+    pub(crate) first_number: u64,
+}
+
+/// One endpoint in one stage.
+pub(crate) struct StageEndpoint {
+    pub(crate) endpoint: Arc<LoadEndpoint>,
+    pub(crate) plan: LoadPlan,
+    /// One for each thread.
+    tallies: Vec<Mutex<LoadTally>>,
 }
 
 /// A thread that makes calls.
@@ -56,136 +56,101 @@ pub(crate) struct LoadThread {
     ended: CancellationToken,
 }
 
-impl LoadEndpoint {
-    pub(crate) fn secret(&self) -> Option<&str> {
-        self.contact.token.as_ref().map(BearerHeader::secret)
+impl StageEndpoint {
+    /// The statistics of all threads together.
+    pub(crate) fn total(&self) -> LoadTally {
+        let mut total = LoadTally::new(self.plan.slices().count());
+        self.tallies.iter().for_each(|tally| total.add(&tally.lock()));
+        total
     }
 }
 
-impl LoadRun {
-    pub(crate) fn new(sites: Vec<LoadEndpoint>, threads: usize) -> Arc<Self> {
-        let tallies = (0..threads).flat_map(|_| &sites);
-        let tallies = tallies.map(|site| Mutex::new(LoadTally::new(site.plan.slices().count())));
+impl StageRun {
+    pub(crate) fn new(
+        endpoints: &[Arc<LoadEndpoint>],
+        stage: LoadStage,
+        settings: StageSettings,
+    ) -> Arc<Self> {
+        let plans = LoadPlan::of(stage, endpoints.len() as u64);
+        let endpoints = endpoints.iter().zip(plans).map(|(endpoint, plan)| {
+            let tally = |_| Mutex::new(LoadTally::new(plan.slices().count()));
+            let tallies = (0..settings.threads).map(tally).collect();
+            StageEndpoint { endpoint: Arc::clone(endpoint), plan, tallies }
+        });
         Arc::new(Self {
-            tallies: tallies.collect(),
-            sites,
-            threads,
+            endpoints: endpoints.collect(),
+            settings,
             begin: OnceLock::new(),
-            ready: Barrier::new(threads),
+            ready: Barrier::new(settings.threads),
             stop: CancellationToken::new(),
         })
     }
 
-    pub(crate) fn sites(&self) -> &[LoadEndpoint] {
-        &self.sites
+    /// Nanoseconds since all threads were ready. `None` before that.
+    pub(crate) fn elapsed(&self) -> Option<u64> {
+        self.begin.get().map(|begin| now().saturating_sub(*begin))
     }
 
-    pub(crate) fn site(&self, site: usize) -> &LoadEndpoint {
-        self.sites.get(site).expect("crews are made of the sites")
-    }
-
-    pub(crate) fn tally(&self, thread: usize, site: usize) -> MutexGuard<'_, LoadTally> {
-        let tally = self.tallies.get(thread * self.sites.len() + site);
-        tally.expect("there is one for each thread and site").lock()
-    }
-
-    /// When the run began, on the clock of [`now`]. The first call sets it.
-    pub(crate) fn begin(&self) -> u64 {
-        *self.begin.get_or_init(now)
-    }
-
-    pub(crate) fn has_begun(&self) -> bool {
-        self.begin.get().is_some()
-    }
-
-    /// The length of the run, in nanoseconds.
+    /// The length of the stage, in nanoseconds.
     pub(crate) fn length(&self) -> u64 {
-        let ends = self.sites.iter().map(|site| site.plan.end());
-        ends.max().unwrap_or(0)
-    }
-
-    /// The schedule of one thread's calls to an endpoint.
-    pub(crate) fn schedule(&self, thread: usize, site: usize) -> Schedule<'_> {
-        let of = |number| u64::try_from(number).unwrap_or(u64::MAX);
-        self.site(site).plan.schedule(of(thread), of(self.threads))
-    }
-
-    /// The number of a thread's next call, which is unique across threads.
-    pub(crate) fn number(&self, taken: u64, thread: usize) -> u64 {
-        let of = |number| u64::try_from(number).unwrap_or(u64::MAX);
-        taken * of(self.threads) + of(thread)
-    }
-
-    /// A thread's share of `lines` connections.
-    pub(crate) fn share(&self, lines: usize, thread: usize) -> usize {
-        lines / self.threads + usize::from(thread < lines % self.threads)
+        self.endpoints.iter().map(|endpoint| endpoint.plan.end()).max().unwrap_or(0)
     }
 
     /// Takes the statistics collected since the previous call.
     pub(crate) fn take_recent(&self) -> RecentTally {
         let mut recent = RecentTally::default();
-        for tally in &self.tallies {
+        for tally in self.endpoints.iter().flat_map(|endpoint| &endpoint.tallies) {
             tally.lock().take_recent(&mut recent);
         }
         recent
     }
 
-    /// An endpoint's statistics, summed over all threads.
-    pub(crate) fn total(&self, site: usize) -> LoadTally {
-        let mut total = LoadTally::new(self.site(site).plan.slices().count());
-        for thread in 0..self.threads {
-            total.add(&self.tally(thread, site));
-        }
-        total
-    }
-
     /// Starts all threads.
     pub(crate) fn start(self: &Arc<Self>) -> io::Result<Vec<LoadThread>> {
-        let lines = self.sites.iter().map(|site| site.lines_max);
-        allow_files(u64::try_from(lines.sum::<usize>()).unwrap_or(u64::MAX));
-        let hand = |thread: usize| {
+        allow_files((self.settings.connections_max * self.endpoints.len()) as u64);
+        // All runtimes come first: a thread that never reached the barrier would block the others.
+        let runtimes = (0..self.settings.threads)
+            .map(|_| Builder::new_current_thread().enable_all().build())
+            .collect::<io::Result<Vec<Runtime>>>()?;
+        let start = |(index, runtime): (usize, Runtime)| {
             let run = Arc::clone(self);
-            // Build the runtime here: a thread that failed before the barrier would block the
-            // others.
-            let runtime = Builder::new_current_thread().enable_all().build()?;
             let ended = CancellationToken::new();
             let guard = ended.clone().drop_guard();
             let thread =
-                std::thread::Builder::new().name(format!("load-{thread}")).spawn(move || {
+                std::thread::Builder::new().name(format!("load-{index}")).spawn(move || {
                     let _ended = guard;
-                    run.work(thread, &runtime)
+                    runtime.block_on(run.work(index))
                 })?;
             Ok(LoadThread { thread, ended })
         };
-        (0..self.threads).map(hand).collect()
+        runtimes.into_iter().enumerate().map(start).collect()
     }
 
-    /// A thread's body. Returns the fraction of the time for which it was busy.
-    fn work(self: &Arc<Self>, thread: usize, runtime: &Runtime) -> io::Result<f64> {
-        runtime.block_on(async {
-            let sites = 0..self.sites.len();
-            let crews = sites.map(|site| EndpointWorker::new(Arc::clone(self), thread, site));
-            let mut ready: Vec<(Arc<EndpointWorker>, Vec<OpenConnection>, io::Result<Timer>)> =
-                Vec::new();
-            for crew in crews {
-                let open = crew.prepare().await;
-                ready.push((crew, open, Timer::new()));
+    /// A thread's body. It has a worker for each URL of each endpoint. Returns the fraction of the
+    /// stage for which the thread was busy.
+    async fn work(&self, thread: usize) -> io::Result<f64> {
+        let mut workers = Vec::new();
+        for StageEndpoint { endpoint, plan, tallies } in &self.endpoints {
+            let urls = endpoint.urls.len();
+            let tally = tallies.get(thread).expect("there is one for each thread");
+            for url in 0..urls {
+                let share =
+                    WorkerShare { index: thread * urls + url, of: self.settings.threads * urls };
+                workers.push(LoadWorker::new(self, endpoint, plan, tally, share));
             }
-            // Blocking is fine here: this thread has nothing else to do until all are ready.
-            self.ready.wait();
-            let begun = self.begin();
-            let busy = worked();
-            let crews = TaskTracker::new();
-            let mut working = Vec::new();
-            for (crew, open, timer) in ready {
-                working.push(crews.spawn(crew.work(open, timer?)));
-            }
-            for crew in working {
-                crew.await.map_err(io::Error::other)??;
-            }
-            let busy = worked().saturating_sub(busy) as f64;
-            Ok(busy / now().saturating_sub(begun).max(1) as f64)
-        })
+        }
+        let mut connected = Vec::new();
+        for worker in &workers {
+            connected.push(worker.connect().await);
+        }
+        // Blocking is fine here: this thread has nothing else to do until all are ready.
+        self.ready.wait();
+        let begin = *self.begin.get_or_init(now);
+        let worked_before = worked();
+        let working = workers.iter().zip(connected);
+        try_join_all(working.map(|(worker, clients)| worker.work(begin, clients))).await?;
+        let busy = worked().saturating_sub(worked_before) as f64;
+        Ok(busy / now().saturating_sub(begin).max(1) as f64)
     }
 }
 
@@ -207,9 +172,10 @@ impl LoadThread {
 }
 
 /// Raises the number of files that this process may open, as far as this user may.
-fn allow_files(lines: u64) {
+fn allow_files(connections: u64) {
     let files = getrlimit(Resource::Nofile);
-    let wanted = lines.saturating_add(OTHER_FILES);
+    // A mock server in this process has the other end of as many connections.
+    let wanted = connections.saturating_mul(2).saturating_add(OTHER_FILES);
     if files.current.is_some_and(|current| current < wanted) {
         let raised = Rlimit {
             current: Some(files.maximum.map_or(wanted, |maximum| maximum.min(wanted))),

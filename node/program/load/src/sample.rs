@@ -96,9 +96,29 @@ impl Sample {
         tasks: &TaskTracker,
         keep: impl FnMut(&mut Value) -> bool,
     ) -> io::Result<Self> {
+        Self::serve(listener, tasks, Catalogue::new(keep))
+    }
+
+    /// Like [`Self::start`], with these tool definitions. Each tool takes any arguments, and
+    /// responds at once with a text of `result_bytes`.
+    pub fn start_mock(
+        listener: TcpListener,
+        tasks: &TaskTracker,
+        definitions: Vec<Value>,
+        result_bytes: usize,
+    ) -> io::Result<Self> {
+        Self::serve(listener, tasks, Catalogue::of_mock(definitions, result_bytes))
+    }
+
+    /// The definitions of the sample's own tools.
+    pub fn definitions() -> Vec<Value> {
+        Catalogue::new(|_| true).listed().as_array().cloned().unwrap_or_default()
+    }
+
+    fn serve(listener: TcpListener, tasks: &TaskTracker, catalogue: Catalogue) -> io::Result<Self> {
         let address = listener.local_addr()?;
         let shared = Arc::new(SampleShared {
-            catalogue: Catalogue::new(keep),
+            catalogue,
             sessions: SampleSessions::default(),
             stop: CancellationToken::new(),
             loopback_only: address.ip().is_loopback(),

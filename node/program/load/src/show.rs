@@ -1,8 +1,18 @@
 //! Formats a run's results as text, for the terminal and the HTML report.
 
 use crate::compare::{ComparedMetric, Significance};
-use crate::report::{EndpointResults, LoadReport, LoadSummary, Setup};
+use crate::report::{DecidingRule, EndpointResults, LoadReport, LoadSummary, Setup};
 use crate::steps::StepSummary;
+
+/// The most rules in a table.
+const RULES_SHOWN: usize = 20;
+
+/// Figures that the terminal and the page both show.
+#[derive(Debug)]
+pub struct FigureTable {
+    pub heads: Vec<&'static str>,
+    pub rows: Vec<Vec<String>>,
+}
 
 /// Formats a latency with three significant digits.
 pub fn millis(ms: Option<f64>) -> String {
@@ -35,16 +45,70 @@ pub fn count(number: u64) -> String {
     grouped(&number.to_string())
 }
 
-/// Digits in groups of three.
-/// The headings of [`step_cells`].
-pub const STEP_HEADS: [&str; 6] = ["result", "step", "calls", "mean", "p50", "p99"];
-
-/// One row of the table of a gateway's steps.
-pub fn step_cells(step: &StepSummary) -> [String; 6] {
-    let [mean, p50, p99] = [step.mean_ms, step.p50_ms, step.p99_ms].map(|ms| millis(Some(ms)));
-    [step.subject().to_owned(), step.step.name().to_owned(), count(step.calls), mean, p50, p99]
+/// Formats a fraction.
+pub fn percent(share: f64) -> String {
+    format!("{:.0} %", share * 100.0)
 }
 
+/// Where the gateway spent the time, at the rate that stands for the run.
+pub fn shown_steps<'e>(report: &LoadReport, endpoint: &'e EndpointResults) -> &'e [StepSummary] {
+    report.result_of(endpoint).map_or(&endpoint.steps, |stage| &stage.steps)
+}
+
+pub fn steps_table(steps: &[StepSummary]) -> FigureTable {
+    let row = |step: &StepSummary| {
+        let [mean, p50, p99] = [step.mean_ms, step.p50_ms, step.p99_ms].map(|ms| millis(Some(ms)));
+        let name = step.step.name().to_owned();
+        vec![step.subject().to_owned(), name, count(step.calls), mean, p50, p99]
+    };
+    let heads = vec!["result", "step", "calls", "mean", "p50", "p99"];
+    FigureTable { heads, rows: steps.iter().map(row).collect() }
+}
+
+/// The rules that have denied calls or sent them for approval, in the whole run.
+pub fn rules_table(endpoint: &EndpointResults) -> FigureTable {
+    let row = |rule: &DecidingRule| {
+        let decision = if rule.asked { "asked" } else { "denied" };
+        vec![count(rule.calls), decision.to_owned(), rule.rule.clone()]
+    };
+    let mut rows = Vec::from_iter(endpoint.rules.iter().take(RULES_SHOWN).map(row));
+    if let Some(others @ [_, ..]) = endpoint.rules.get(RULES_SHOWN..) {
+        let calls = others.iter().map(|rule| rule.calls).fold(0, u64::saturating_add);
+        rows.push(vec![count(calls), String::new(), format!("{} other rules", others.len())]);
+    }
+    FigureTable { heads: vec!["calls", "decision", "rule"], rows }
+}
+
+/// A row for each rate if there are several, and otherwise one for the whole run.
+pub fn rates_table(endpoint: &EndpointResults) -> FigureTable {
+    let has_decisions = endpoint.total.decision_p50_ms.is_some();
+    let has_results = endpoint.stages.len() > 1;
+    let row = |rate: String, total: &LoadSummary, result: &str| {
+        let mut cells = vec![rate, count(total.calls), count(total.unexpected())];
+        cells.push(digits(total.per_second));
+        let latencies = [total.p50_ms, total.p90_ms, total.p99_ms, total.p999_ms, total.longest_ms];
+        cells.extend(latencies.map(millis));
+        cells.extend(has_decisions.then(|| millis(total.decision_p99_ms)));
+        cells.extend(has_results.then(|| result.to_owned()));
+        cells
+    };
+    let mut heads =
+        vec!["due/s", "calls", "failed", "responses/s", "p50", "p90", "p99", "p99.9", "longest"];
+    heads.extend(has_decisions.then_some("decision p99"));
+    heads.extend(has_results.then_some("result"));
+    let rates = endpoint.by_rate();
+    let mut rows = Vec::new();
+    if rates.len() > 1 {
+        rows.extend(rates.iter().map(|it| row(digits(it.rate), &it.total, it.result)));
+    }
+    // The sum of sustained and overloaded stages would describe neither.
+    if !has_results {
+        rows.push(row("all".to_owned(), &endpoint.total, ""));
+    }
+    FigureTable { heads, rows }
+}
+
+/// Digits in groups of three.
 fn grouped(digits: &str) -> String {
     let mut grouped = String::with_capacity(digits.len() + digits.len() / 3);
     for (at, digit) in digits.chars().enumerate() {
@@ -54,20 +118,6 @@ fn grouped(digits: &str) -> String {
         grouped.push(digit);
     }
     grouped
-}
-
-/// The table cells for the calls at one rate.
-pub fn cells(figures: &LoadSummary) -> [String; 8] {
-    [
-        count(figures.calls),
-        count(figures.failed()),
-        digits(figures.per_second),
-        millis(figures.p50_ms),
-        millis(figures.p90_ms),
-        millis(figures.p99_ms),
-        millis(figures.p999_ms),
-        millis(figures.longest_ms),
-    ]
 }
 
 /// How calls were made, and for how long.
@@ -86,10 +136,12 @@ fn describe_setup(setup: &Setup) -> Vec<String> {
         ("steps", Some((from, to))) => {
             format!("{} to {} calls per second in steps", digits(from), digits(to))
         }
+        ("search", _) => "a search for the highest rate".to_owned(),
         (_, Some((from, to))) => format!("{} to {} calls per second", digits(from), digits(to)),
         (_, None) => format!("{} connections, each sending calls back to back", setup.connections),
     };
     let mut parts = vec![pace];
+    parts.extend(setup.p99_max_ms.map(|ms| format!("with a p99 of at most {}", millis(Some(ms)))));
     if setup.new_connections {
         parts.push("a new connection for each call".to_owned());
     }
@@ -105,25 +157,12 @@ pub fn subject(measured: &EndpointResults) -> String {
         "" => String::new(),
         server => format!("{server}, "),
     };
-    format!("{} ({server}revision {}): {}", measured.url, measured.revision, measured.called)
-}
-
-/// A sentence that says how many calls succeeded and failed.
-pub fn verdict(measured: &EndpointResults) -> String {
-    let total = &measured.total;
-    let calls = count(total.calls);
-    let right = count(total.right);
-    if total.calls == 0 {
-        return "no call was made".to_owned();
-    }
-    if total.failed() == 0 {
-        return format!("all {calls} calls succeeded");
-    }
-    let parts = [(total.wrong, "failed"), (total.lost, "lost"), (total.unsent, "never sent")];
-    let parts = parts.into_iter().filter(|(calls, _)| *calls > 0);
-    let parts: Vec<String> =
-        parts.map(|(calls, what)| format!("{} {what}", count(calls))).collect();
-    format!("{right} of {calls} calls succeeded; {}", parts.join(", "))
+    let users = match measured.users {
+        0 | 1 => String::new(),
+        users => format!(", by {} users", count(users as u64)),
+    };
+    let EndpointResults { url, revision, called, .. } = measured;
+    format!("{url} ({server}revision {revision}): {called}{users}")
 }
 
 /// A figure with its unit.
@@ -178,6 +217,11 @@ pub fn unlike(one: &LoadReport, other: &LoadReport) -> Vec<String> {
         let first = report.endpoints.first();
         first.map_or_else(String::new, |one| one.revision.clone())
     };
+    let users = |report: &LoadReport| {
+        let last = report.endpoints.last();
+        last.map_or(1, |one| one.users.max(1)).to_string()
+    };
+    compare("users", users(one), users(other));
     compare("MCP revision", revision(one), revision(other));
     unlike
 }

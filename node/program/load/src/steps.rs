@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 
 use crate::histogram::LatencyHistogram;
@@ -32,11 +33,24 @@ impl GatewayStep {
     }
 }
 
-/// The steps of one call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The steps of one call, and the rule that has denied it.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerTiming {
-    is_denied: bool,
+    pub(crate) is_denied: bool,
     durations_us: [Option<u64>; GatewayStep::ALL.len()],
+    pub(crate) rule: Option<String>,
+    /// Set if the rule is a limit whose window has no room left.
+    pub(crate) limit: Option<PolicyLimit>,
+}
+
+/// A rate limit or quota of a policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyLimit {
+    pub max: u64,
+    /// `minute`, `hour`, `day` or `month`.
+    pub window: String,
+    /// `grant`, `owner`, `policy` or `server`.
+    pub scope: String,
 }
 
 impl ServerTiming {
@@ -44,23 +58,62 @@ impl ServerTiming {
     pub(crate) fn parse(header: &[u8]) -> Option<Self> {
         let mut is_denied = None;
         let mut durations_us = [None; GatewayStep::ALL.len()];
+        let mut rule = None;
+        let mut limit = None;
         for metric in str::from_utf8(header).ok()?.split(',') {
-            let mut parts = metric.split(';').map(str::trim);
-            let name = parts.next()?;
-            let mut steps = GatewayStep::ALL.into_iter().zip(&mut durations_us);
-            let Some((step, duration_us)) = steps.find(|(step, _)| step.name() == name) else {
-                continue;
+            let (name, parameters) = metric.split_once(';').unwrap_or((metric, ""));
+            let name = name.trim();
+            let parameter = |key: &str| {
+                let mut all = parameters.split(';').filter_map(|it| it.trim().split_once('='));
+                all.find(|(name, _)| *name == key).map(|(_, value)| value.trim_matches('"'))
             };
-            for parameter in parts.filter_map(|part| part.split_once('=')) {
-                match (step, parameter) {
-                    (_, ("dur", millis)) => *duration_us = micros(millis),
-                    (GatewayStep::Decision, ("desc", "allow")) => is_denied = Some(false),
-                    (GatewayStep::Decision, ("desc", "deny")) => is_denied = Some(true),
-                    _ => {}
+            let mut steps = GatewayStep::ALL.into_iter().zip(&mut durations_us);
+            if let Some((_, duration_us)) = steps.find(|(step, _)| step.name() == name) {
+                *duration_us = parameter("dur").and_then(micros);
+            }
+            match (name, parameter("desc")) {
+                ("decision", Some("allow")) => is_denied = Some(false),
+                ("decision", Some("deny")) => is_denied = Some(true),
+                ("rule", Some(encoded)) => {
+                    rule = Some(percent_decode_str(encoded).decode_utf8_lossy().into_owned());
+                    limit = PolicyLimit::of(parameter);
                 }
+                _ => {}
             }
         }
-        Some(Self { is_denied: is_denied?, durations_us })
+        Some(Self { is_denied: is_denied?, durations_us, rule, limit })
+    }
+
+    pub(crate) const fn decision_us(&self) -> Option<u64> {
+        let [decision_us, ..] = self.durations_us;
+        decision_us
+    }
+}
+
+impl PolicyLimit {
+    fn of<'h>(parameter: impl Fn(&str) -> Option<&'h str>) -> Option<Self> {
+        Some(Self {
+            max: parameter("max")?.parse().ok()?,
+            window: parameter("window")?.to_owned(),
+            scope: parameter("scope")?.to_owned(),
+        })
+    }
+
+    /// How much the counter may grow in a second, on average.
+    pub(crate) fn per_second(&self) -> Option<f64> {
+        let seconds = match &*self.window {
+            "minute" => 60.0,
+            "hour" => 3_600.0,
+            "day" => 86_400.0,
+            "month" => 31.0 * 86_400.0,
+            _ => return None,
+        };
+        Some(self.max as f64 / seconds)
+    }
+
+    /// Whether each user has a counter of their own.
+    pub(crate) fn is_per_user(&self) -> bool {
+        matches!(&*self.scope, "grant" | "owner")
     }
 }
 
@@ -93,7 +146,7 @@ impl StepSummary {
 }
 
 impl StepTally {
-    pub(crate) fn record(&mut self, timing: ServerTiming) {
+    pub(crate) fn record(&mut self, timing: &ServerTiming) {
         for (step, duration_us) in GatewayStep::ALL.into_iter().zip(timing.durations_us) {
             if let Some(duration_us) = duration_us {
                 self.0.entry((timing.is_denied, step)).or_default().record(duration_us);
@@ -135,7 +188,7 @@ mod tests {
             "decision;dur=0.041;desc=allow, intent;dur=0.2, server;dur=0.1, outcome;dur=0.123",
             "cdn-cache;desc=HIT, decision; desc=deny; dur=0.029,intent;dur=0.15",
         ] {
-            tally.record(ServerTiming::parse(header.as_bytes()).unwrap());
+            tally.record(&ServerTiming::parse(header.as_bytes()).unwrap());
         }
         let summaries = tally.summaries();
         let found =
@@ -149,6 +202,15 @@ mod tests {
             "denied intent 0.15",
         ];
         assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_denial_names_its_rule_and_limit() {
+        let rule = r#"rule;desc="/a%2C%20b";max=300;window=minute;scope=owner"#;
+        let header = format!("decision;dur=0.1;desc=deny, {rule}");
+        let timing = ServerTiming::parse(header.as_bytes()).unwrap();
+        assert_eq!(timing.rule.as_deref(), Some("/a, b"));
+        assert_eq!(timing.limit.unwrap().per_second(), Some(5.0));
     }
 
     #[test]

@@ -74,9 +74,9 @@ pub use tollbook_verify::out::{note, warn};
 /// An MCP gateway with a tamper-evident audit log
 ///
 /// Commands that talk to a node find it through --dir, or --addr and --token-file. Without these
-/// they use /var/lib/tollbook if it exists, unless `TOLLBOOK_DIR` is set and empty, and else the
-/// node of the latest `tollbook login`. Any node of a cluster will do.
-/// Data goes to stdout and everything else to stderr.
+/// they use /var/lib/tollbook if it exists, unless `TOLLBOOK_DIR` is set and empty, else the node
+/// of the latest `tollbook login`, and else a running `tollbook dev`.
+/// Any node of a cluster will do. Data goes to stdout and everything else to stderr.
 ///
 /// A TIME is a duration (`1h`, `30d`), a date (`2026-06-30`, `yesterday`) or a timestamp
 /// (`2026-06-30T14:00:00+02:00`), in UTC unless it has a zone. Names that you choose have 1 to 64
@@ -205,7 +205,7 @@ enum TopLevelCommand {
     /// Replace a node's admin token
     #[command(subcommand)]
     AdminToken(keys::AdminTokenCommand),
-    /// Load-test any MCP endpoint
+    /// Load-test a policy on throwaway nodes, or any MCP endpoint
     #[command(subcommand)]
     Load(load::Load),
     Completion(manual::CompletionArgs),

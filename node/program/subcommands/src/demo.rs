@@ -43,6 +43,8 @@ pub enum DemoError {
     /// The gateway failed.
     #[error(transparent)]
     Trial(#[from] DevGatewayError),
+    #[error("the demo was stopped")]
+    Stopped,
     /// An unsupported number of nodes.
     #[error("the demo runs with 1 or 3 nodes; pass `--nodes 3`, or omit the flag")]
     Nodes,

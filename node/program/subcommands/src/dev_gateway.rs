@@ -13,7 +13,7 @@ pub use tollbook_gate::decide::policies::policy_put;
 
 use tollbook_control::config::{Address, Config};
 use tollbook_control::dir::{Dir, DirError};
-use tollbook_daemon::node::{NodeError, ServingNode, StartOptions};
+use tollbook_daemon::node::{Node, NodeError, ServingNode, StartOptions};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_load::sample::Sample;
 use tollbook_state::CommandResult;
@@ -206,34 +206,6 @@ impl DevGateway {
         Ok(DevGrant { id, token, endpoint: self.endpoint(server) })
     }
 
-    /// Makes this token's grant valid for another day, unless that needs approval. `None` if the
-    /// grant is revoked or deleted, or now has another token.
-    pub async fn renew(&self, token: Token) -> Result<Option<DevGrant>, DevGatewayError> {
-        let id = GrantId(token.id());
-        let grant = self.running.node.cluster.read(|state| state.grants.get(&id).cloned());
-        let grant = grant.filter(|grant| grant.revoked_at.is_none() && grant.token == token.hash());
-        let Some(grant) = grant else {
-            return Ok(None);
-        };
-        let put = GrantPut {
-            actor: ACTOR.to_owned(),
-            grant: id,
-            label: grant.label,
-            owner: grant.owner,
-            server: grant.server,
-            policy: grant.policy,
-            token: grant.token,
-            not_before: grant.not_before,
-            expires: grant.expires.map(|expires| expires.max(self.after_days(1))),
-            expected: grant.revision,
-        };
-        if !self.is_locked() {
-            self.put("grant", Command::GrantPut(put)).await?;
-        }
-        let endpoint = self.endpoint(grant.server);
-        Ok(Some(DevGrant { id, token, endpoint }))
-    }
-
     /// The ports that are in use.
     pub fn ports(&self) -> DevPorts {
         DevPorts {
@@ -269,18 +241,53 @@ impl DevGateway {
     }
 
     async fn put(&self, what: &'static str, command: Command) -> Result<(), DevGatewayError> {
-        let cluster = &self.running.node.cluster;
-        if cluster.read(|state| state.needs_approval(&command)) {
-            let answer = "the change needs two-person approval; pass another `--dir`, or start \
-                this one with `tollbook serve` and run `tollbook two-person never`";
-            return Err(DevGatewayError::Change { what, answer: answer.to_owned() });
-        }
-        match cluster.commit(&command).await {
-            Ok(CommandResult::Put { .. }) => Ok(()),
-            Ok(other) => Err(DevGatewayError::Change { what, answer: format!("{other:?}") }),
-            Err(error) => Err(DevGatewayError::Change { what, answer: error.to_string() }),
-        }
+        commit(&self.running.node, what, command).await
     }
+}
+
+async fn commit(node: &Node, what: &'static str, command: Command) -> Result<(), DevGatewayError> {
+    if node.cluster.read(|state| state.needs_approval(&command)) {
+        let answer = "the change needs two-person approval; pass another `--dir`, or start this \
+            one with `tollbook serve` and run `tollbook two-person never`";
+        return Err(DevGatewayError::Change { what, answer: answer.to_owned() });
+    }
+    match node.cluster.commit(&command).await {
+        Ok(CommandResult::Put { .. }) => Ok(()),
+        Ok(other) => Err(DevGatewayError::Change { what, answer: format!("{other:?}") }),
+        Err(error) => Err(DevGatewayError::Change { what, answer: error.to_string() }),
+    }
+}
+
+/// Takes the expiry from this token's grant, unless that needs approval. The admin API cannot do
+/// so. Returns the grant's name, or `None` if it is revoked or deleted, or now has another token.
+pub(crate) async fn remove_expiry(
+    node: &Node,
+    token: &str,
+) -> Result<Option<String>, DevGatewayError> {
+    let Ok(token) = Token::parse_as(TokenClass::Grant, token) else {
+        return Ok(None);
+    };
+    let grant = node.cluster.read(|state| state.grants.get(&GrantId(token.id())).cloned());
+    let grant = grant.filter(|grant| grant.revoked_at.is_none() && grant.token == token.hash());
+    let Some(grant) = grant else {
+        return Ok(None);
+    };
+    let put = Command::GrantPut(GrantPut {
+        actor: ACTOR.to_owned(),
+        grant: grant.id,
+        label: grant.label.clone(),
+        owner: grant.owner,
+        server: grant.server,
+        policy: grant.policy,
+        token: grant.token,
+        not_before: grant.not_before,
+        expires: None,
+        expected: grant.revision,
+    });
+    if grant.expires.is_some() && !node.cluster.read(|state| state.needs_approval(&put)) {
+        commit(node, "grant", put).await?;
+    }
+    Ok(Some(grant.label))
 }
 
 /// Starts a loopback-only node with `settings` in TOML. A nonzero `port` overrides the directory's

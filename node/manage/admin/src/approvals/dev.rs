@@ -14,7 +14,7 @@ use crate::web::problem::{self, AdminApiError};
 use crate::{AdminContext, roles};
 
 /// The placeholder user's name in the audit log.
-pub(super) const APPROVER: &str = "tollbook-dev";
+pub(crate) const APPROVER: &str = "tollbook-dev";
 /// An approval is valid only while its approver has the role.
 const ROLE_OUTLASTS_REQUEST: Duration = Duration::from_hours(24);
 

@@ -10,7 +10,7 @@ use tollbook_state::command::Micros;
 
 use crate::grants::export::{grant, is_active, managed_grants};
 use crate::roles::export::{assigned_roles, role};
-use crate::{checks, destinations, issuers, servers, settings};
+use crate::{approvals, checks, destinations, issuers, servers, settings};
 
 /// Expired grants and roles are left out, because applying them would create nothing.
 /// With a team, `state` is its view. The central files leave out the objects of teams.
@@ -77,6 +77,22 @@ pub(crate) fn configuration(
         settings: team.is_none().then(|| settings::export(state)),
     };
     ExportedConfiguration { configuration, warnings }
+}
+
+/// Removes what `tollbook dev` has made for itself, which a real node must not get: its approver,
+/// its capture of all results, and its grant, which is the only one that never expires.
+pub(crate) fn leave_out_dev(exported: &mut ExportedConfiguration) {
+    let configuration = &mut exported.configuration;
+    configuration.roles.remove(approvals::dev::APPROVER);
+    configuration.grants.retain(|_, grant| grant.expires.is_some());
+    if let Some(settings) = &mut configuration.settings {
+        settings.capture = None;
+    }
+    exported.warnings.push(
+        "the grant, approver and capture setting of `tollbook dev` are left out; on a real node, \
+         run `tollbook grant create` for each client"
+            .to_owned(),
+    );
 }
 
 /// Exports a policy's text with Unix line endings and without a byte order mark.

@@ -102,8 +102,12 @@ pub(crate) async fn show(
     let keys = guard::require(&context, staff.as_ref(), sets::SEE_VALUES)
         .map(|()| context.gateway.value_keys().clone());
     let team = context.replica.team().map(str::to_owned);
+    let is_dev = context.is_dev;
     let exported = on_copy(&context, move |state| {
         let mut exported = export::configuration(state, team.as_deref(), now);
+        if is_dev {
+            export::leave_out_dev(&mut exported);
+        }
         let key = keys.and_then(|keys| Ok(keys.open(SetHolder::Shared)?));
         sets::export::add_to(&mut exported, state, key, now);
         exported

@@ -1,9 +1,14 @@
 //! The sample server's tools and their responses, loaded once from `tools.json`.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Map, Value, json};
+
+/// It has the quotes, colons and digits that make response filters look closer.
+const MOCK_RESULT: &str = "\"order\": \"W2378156\", \"status\": \"delivered\", \"total\": 342.81, \
+                           \"note\": \"left with a neighbour on 2026-03-14\"\n";
 
 /// The tools, in the order in which they are listed, with their counters.
 #[derive(Debug)]
@@ -19,7 +24,7 @@ pub(super) struct SampleTool {
     pub(super) behaviour: SampleToolBehaviour,
     name: String,
     schema: Value,
-    reply: String,
+    reply: Arc<str>,
     calls: AtomicU64,
 }
 
@@ -44,10 +49,28 @@ impl Catalogue {
         let text = include_str!("tools.json");
         let mut entries: Vec<Value> = serde_json::from_str(text).expect("tools.json is an array");
         entries.retain_mut(keep);
-        let tools: Vec<SampleTool> = entries.iter().map(SampleTool::new).collect();
+        let tools = entries.iter().map(SampleTool::new).collect();
+        Self::of(tools, entries.into_iter().map(without_reply).collect())
+    }
+
+    /// Tools that take any arguments, and respond with a text of `result_bytes`.
+    pub(super) fn of_mock(definitions: Vec<Value>, result_bytes: usize) -> Self {
+        let text = String::from_iter(MOCK_RESULT.chars().cycle().take(result_bytes));
+        let reply = Arc::<str>::from(text);
+        let names = definitions.iter().filter_map(|tool| tool.get("name")?.as_str());
+        let tools = names.map(|name| SampleTool {
+            behaviour: SampleToolBehaviour::Answer,
+            name: name.to_owned(),
+            schema: Value::Null,
+            reply: Arc::clone(&reply),
+            calls: AtomicU64::new(0),
+        });
+        Self::of(tools.collect(), definitions.into())
+    }
+
+    fn of(tools: Vec<SampleTool>, listed: Value) -> Self {
         let by_name =
             tools.iter().enumerate().map(|(index, tool)| (tool.name.clone(), index)).collect();
-        let listed = entries.into_iter().map(without_reply).collect();
         Self { tools, by_name, listed, unknown: AtomicU64::new(0) }
     }
 
@@ -104,7 +127,7 @@ impl SampleTool {
             _ => SampleToolBehaviour::Answer,
         };
         let schema = entry.get("inputSchema").cloned().unwrap_or_default();
-        Self { behaviour, name, schema, reply: text("reply"), calls: AtomicU64::new(0) }
+        Self { behaviour, name, schema, reply: text("reply").into(), calls: AtomicU64::new(0) }
     }
 
     fn calls(&self) -> u64 {

@@ -12,7 +12,6 @@ use tollbook_base::text::shown;
 use tollbook_connect::connect::sign_in::GatewayAccess;
 use tollbook_connect::mcp_client::BridgedClient;
 use tollbook_control::dir::Dir;
-use tollbook_control::version::VERSION;
 use tollbook_desktop::connect::{GatewayTlsArgs, access};
 use tollbook_desktop::failure::DesktopFailure;
 use tollbook_verify::failure::CommandFailure;
@@ -20,14 +19,15 @@ use tollbook_verify::failure::CommandFailure;
 use self::arguments::GivenArguments;
 use super::run::runtime;
 use super::{Exit, Failure, Output, out};
-use crate::client::{ClientError, SavedLogins};
-use crate::dev_home::LastStart;
+use crate::client::ClientError;
+use crate::dev_home::{self, LastStart, SessionFile};
 
 const DESCRIPTION_CHARS: usize = 60;
 
 /// List a grant's tools, or call one through the gateway
 ///
-/// Without options, it uses the running `tollbook dev`. Exits with 0 if the call succeeded, 1 if
+/// Without options, it uses the running `tollbook dev`, where all calls share one session. Any
+/// other call has a session of its own. Exits with 0 if the call succeeded, 1 if
 /// the tool reported an error, 3 if it was denied, 4 if it may have run, 5 if the token was
 /// rejected, 6 if the server or tool is unknown, and 75 if it needs approval or was not sent.
 #[derive(Args, Debug)]
@@ -38,10 +38,10 @@ const DESCRIPTION_CHARS: usize = 60;
 pub(super) struct ToolCallArgs {
     /// Tool to call [default: list the tools]
     tool: Option<String>,
-    /// Arguments. A value is JSON if it parses, unless the tool's schema wants a string
+    /// Arguments. A value is JSON if the tool's schema allows that type, and otherwise a string
     #[arg(value_name = "NAME=VALUE")]
     values: Vec<String>,
-    /// All arguments as one JSON object, or `-` for stdin
+    /// All arguments as one JSON object, which is sent as it is, or `-` for stdin
     #[arg(long, value_name = "JSON|-", requires = "tool", conflicts_with = "values")]
     arguments: Option<String>,
     /// Server to call [default: all servers of the grant, with tools named `SERVER_tool`]
@@ -63,12 +63,21 @@ pub(super) struct ToolCallArgs {
     tls: GatewayTlsArgs,
 }
 
+/// Where a call goes.
+struct CallEndpoint {
+    url: String,
+    /// `None` if the user signs in.
+    token: Option<GatewayAccess>,
+    /// Set for a call with the token of `tollbook dev`.
+    session_file: Option<SessionFile>,
+}
+
 impl ToolCallArgs {
-    /// The endpoint's URL, and the token unless the user signs in.
-    fn endpoint(&self) -> Result<(String, Option<GatewayAccess>), Failure> {
+    fn endpoint(&self) -> Result<CallEndpoint, Failure> {
         let token = self.token_file.as_deref().map(GatewayAccess::from_file).transpose();
         let mut token = token.map_err(DesktopFailure::from)?;
         let mut server = self.server.clone();
+        let mut dev_dir = None;
         let base = if let Some(url) = &self.gateway {
             url.clone()
         } else {
@@ -82,7 +91,8 @@ impl ToolCallArgs {
                 token = tollbook_connect::token_file::parse(&dev.token)
                     .ok()
                     .map(|token| GatewayAccess::from_token(&token));
-                server = server.or(Some(dev.server));
+                server = server.or_else(|| dev.only_server().map(str::to_owned));
+                dev_dir = Some(dir);
             }
             run.data
         };
@@ -90,7 +100,9 @@ impl ToolCallArgs {
             let text = "a call needs a grant's token; pass `--token-file`, or `--sign-in` for SSO";
             return Err(CommandFailure::usage(text).into());
         }
-        Ok((endpoint_url(&base, server.as_deref())?, token))
+        let url = endpoint_url(&base, server.as_deref())?;
+        let session_file = dev_dir.map(|dir| SessionFile::of(dir.root(), server.as_deref()));
+        Ok(CallEndpoint { url, token, session_file })
     }
 
     fn local_dir(&self) -> Result<Dir, Failure> {
@@ -98,23 +110,9 @@ impl ToolCallArgs {
         if let Some(dir) = self.dir.clone().or_else(|| named.map(PathBuf::from)) {
             return Ok(Dir::at(dir));
         }
-        let saved = SavedLogins::find(|name| std::env::var_os(name));
-        let dirs = saved.iter().flat_map(SavedLogins::dev_dirs).map(Dir::at);
-        let is_running = |dir: &Dir| dir.run().ok().flatten().is_some_and(|run| run.is_alive());
-        let text = match &Vec::from_iter(dirs.filter(is_running))[..] {
-            [only] => return Ok(only.clone()),
-            [] => "no gateway is selected; start `tollbook dev`, or pass `--gateway` or `--dir`"
-                .into(),
-            several => {
-                let choice = |dir: &Dir| {
-                    let server = LastStart::read(dir.root()).unwrap_or_default().server;
-                    format!("\n--dir {}   (`{server}`)", dir.root().display())
-                };
-                let choices = String::from_iter(several.iter().map(choice));
-                format!("several `tollbook dev` are running; choose one:{choices}")
-            }
-        };
-        Err(CommandFailure::new("TB-CLIENT-NO-NODE", Exit::Usage, text).into())
+        let none = "no gateway is selected; start `tollbook dev`, or pass `--gateway` or `--dir`";
+        let none = || CommandFailure::new("TB-CLIENT-NO-NODE", Exit::Usage, none.to_owned());
+        Ok(Dir::at(dev_home::running(|name| std::env::var_os(name))?.ok_or_else(none)?))
     }
 }
 
@@ -138,17 +136,23 @@ fn endpoint_url(base: &str, server: Option<&str>) -> Result<String, Failure> {
 
 pub(super) fn run(asked: &ToolCallArgs, output: Output) -> Result<Exit, Failure> {
     let given = GivenArguments::read(&asked.values, asked.arguments.as_deref())?;
-    let (url, token) = asked.endpoint()?;
+    let CallEndpoint { url, token, session_file } = asked.endpoint()?;
     let target = asked.tls.target(&url)?;
     runtime()?.block_on(async {
         let access = access(&target, token).await?;
-        let mut client = BridgedClient::start(target, access);
+        let session = session_file.as_ref().map(SessionFile::read);
+        let mut client = BridgedClient::start("tollbook-call", target, access, session);
         let done = list_or_call(&mut client, asked.tool.as_deref(), given, output).await;
-        let is_dev = asked.token_file.is_none() && !asked.sign_in;
-        if is_dev && done.as_ref().is_err_and(|failure| failure.code() == "TB-CALL-PENDING") {
+        if session_file.is_some()
+            && done.as_ref().is_err_and(|failure| failure.code() == "TB-CALL-PENDING")
+        {
             out::note("The terminal of `tollbook dev` shows the command that approves this call.");
         }
-        client.close().await;
+        if let Some((file, session)) = session_file.zip(client.close().await)
+            && let Err(error) = file.write(&session)
+        {
+            out::warn(&format!("the next call gets a new session: {error}"));
+        }
         done
     })
 }
@@ -159,7 +163,7 @@ async fn list_or_call(
     given: GivenArguments,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let tools = client.open(VERSION).await.map_err(|error| response::before_call(&error))?;
+    let tools = client.open().await.map_err(|error| response::before_call(&error))?.tools;
     let Some(name) = name else {
         out::list(output, &tools, &["tool", "arguments", "description"], row)?;
         return Ok(Exit::Done);
@@ -178,11 +182,10 @@ fn text<'t>(tool: &'t Value, field: &str) -> &'t str {
 fn row(tool: &Value) -> Vec<String> {
     let required = tool.pointer("/inputSchema/required").and_then(Value::as_array);
     let is_required = |name: &String| required.is_some_and(|all| all.iter().any(|it| it == name));
-    let properties = tool.pointer("/inputSchema/properties").and_then(Value::as_object);
     let (needed, optional): (Vec<_>, Vec<_>) =
-        properties.into_iter().flat_map(|all| all.keys()).partition(|name| is_required(name));
+        arguments::names(tool).into_iter().partition(is_required);
     let optional = optional.into_iter().map(|name| format!("[{name}]"));
-    let arguments = Vec::from_iter(needed.into_iter().cloned().chain(optional)).join(" ");
+    let arguments = Vec::from_iter(needed.into_iter().chain(optional)).join(" ");
     let description = text(tool, "description").trim().lines().next().unwrap_or_default();
     vec![text(tool, "name").to_owned(), arguments, shown(description, DESCRIPTION_CHARS)]
 }

@@ -12,9 +12,11 @@ use tollbook_control::dir::{Dir, read_token};
 use tollbook_raft::callback_verifier;
 use tollbook_tokens::token::TokenClass;
 use tollbook_upstream::tls::read_certificates;
+use tollbook_verify::out::note;
 
 use super::failure::Failure;
 use crate::client::{AdminClient, ClientError, NodeTrust, SavedLogins, node_url};
+use crate::dev_home;
 
 /// The data directory of a node that was installed from a package.
 const PACKAGED_DIR: &str = "/var/lib/tollbook";
@@ -40,12 +42,31 @@ impl NodeLocation {
         &self,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<AdminClient, Failure> {
-        let client = self.anonymous_client(&variable)?;
+        let mut place = self.clone();
+        if let Some(dir) = self.running_dev(&variable)? {
+            // A forgotten flag must not let a trial pass for a real node.
+            note(&format!("using `tollbook dev` in {}", dir.display()));
+            place.dir = Some(dir);
+        }
+        let client = place.anonymous_client(&variable)?;
         let saved = || Some(SavedLogins::find(&variable)?.token_file(client.base()));
-        let file = self.completed(&variable).token_file;
+        let file = place.completed(&variable).token_file;
         let file = file.or_else(|| saved().filter(|file| file.exists()));
         let token = read_token(&file.ok_or(ClientError::NoToken)?, TokenClass::Admin)?;
         Ok(client.with_token(token))
+    }
+
+    /// The directory of a running `tollbook dev`, if nothing else names a node.
+    fn running_dev(
+        &self,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Option<PathBuf>, Failure> {
+        let place = self.completed(&variable);
+        let is_named = place.addr.is_some()
+            || place.token_file.is_some()
+            || variable("TOLLBOOK_DIR").is_some()
+            || SavedLogins::find(&variable).is_some_and(|saved| saved.latest_address().is_some());
+        if is_named { Ok(None) } else { Ok(dev_home::running(variable)?) }
     }
 
     /// Finds the node, for requests without a token. The default is the node of the latest

@@ -18,14 +18,14 @@ use super::text_file::decode_file;
 use super::{Exit, Failure, NodeArgs, Output, OutputForm, findings, note, out};
 use crate::client::ClientError;
 
-mod call;
+pub(super) mod call;
 mod cedar;
 mod check;
 mod diff;
 mod eval;
 mod facts;
 mod fmt;
-mod generated;
+pub(super) mod generated;
 mod learn;
 pub(super) mod recommend;
 mod replay;

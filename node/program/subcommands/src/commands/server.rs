@@ -15,7 +15,7 @@ use super::{Exit, Failure, NodeArgs, Output, one_of, out, warn};
 
 mod connections;
 mod inventory;
-mod oauth;
+pub(super) mod oauth;
 pub(super) mod options;
 mod processes;
 pub(super) mod sandbox;

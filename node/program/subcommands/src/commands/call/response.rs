@@ -137,14 +137,23 @@ fn other_tools(tool: &str, listed: &[&str]) -> String {
     }
 }
 
-/// The result's texts, and a placeholder for each other part.
+/// The result's texts and links, and a placeholder for each other part.
 fn text_of(result: &Value) -> String {
     let parts = result.get("content").and_then(Value::as_array).into_iter().flatten();
     let shown = |part: &Value| {
-        let text = part.get("text").or_else(|| part.pointer("/resource/text"));
-        let kind = part.get("type").and_then(Value::as_str).unwrap_or("unknown");
-        let other = || format!("[{kind} content; see it with `--output json`]");
-        text.and_then(Value::as_str).map_or_else(other, str::to_owned)
+        let field = |path: &str| part.pointer(path).and_then(Value::as_str);
+        if let Some(text) = field("/text").or_else(|| field("/resource/text")) {
+            return text.to_owned();
+        }
+        let kind = field("/type").unwrap_or("unknown");
+        match (field("/uri"), field("/title").or_else(|| field("/name"))) {
+            (Some(uri), Some(name)) => format!("{name}: {uri}"),
+            (Some(uri), None) => uri.to_owned(),
+            (None, _) => {
+                let of = field("/resource/uri").map(|uri| format!(" of {uri}")).unwrap_or_default();
+                format!("[{kind} content{of}, which only `--output json` prints]")
+            }
+        }
     };
     match (Vec::from_iter(parts.map(shown)), result.get("structuredContent")) {
         (texts, Some(structured)) if texts.is_empty() => format!("{structured:#}"),

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tollbook_api::{Server, ServerNew};
+use tollbook_api::Server;
 use tollbook_upstream::stdio::{SandboxRefusal, is_code};
 
 use super::workspace::{contains_home, is_location};
@@ -19,8 +19,8 @@ pub(super) struct ClosedFolders {
 }
 
 impl ClosedFolders {
-    pub(super) fn of(request: &ServerNew, server: &Server) -> Self {
-        let Some(stdio) = &request.stdio else {
+    pub(super) fn of(server: &Server) -> Self {
+        let Some(stdio) = &server.stdio else {
             return Self::default();
         };
         let is_closed = |folder: &PathBuf| !stdio.writes.iter().any(|it| folder.starts_with(it));

@@ -10,6 +10,7 @@ use tollbook_authoring::library::LibraryEntry;
 use tollbook_verify::failure::CommandFailure;
 
 use super::workspace::{self, UserSetting};
+use crate::commands::server::oauth::SignInArgs;
 use crate::commands::server::sandbox::StdioSandboxArgs;
 use crate::commands::server::{header, variable};
 use crate::commands::{Failure, note};
@@ -22,16 +23,17 @@ const NAME_CHARS: usize = 40;
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("own_server").args(["url", "command"])))]
 #[command(mut_group("StdioSandboxArgs", |group| group.requires("command")))]
+#[command(mut_group("SignInArgs", |group| group.requires("url")))]
 pub(super) struct DevServerArgs {
     /// URL of an HTTP server
     #[arg(value_name = "URL")]
     url: Option<String>,
-    /// Name of the server, its policy and its grant [default: from the command or the URL]
+    /// Name of the server and its policy [default: from the command or the URL]
     #[arg(long, value_name = "SERVER", requires = "own_server")]
     server: Option<String>,
     /// Deny every tool that changes something
     #[arg(long, requires = "own_server")]
-    pub(super) read_only: bool,
+    read_only: bool,
     /// Header for the HTTP server, with a reference to its value; repeatable
     #[arg(long = "header", value_name = "NAME: env:VAR|file:PATH", value_parser = header)]
     #[arg(requires = "url")]
@@ -39,6 +41,8 @@ pub(super) struct DevServerArgs {
     /// Send credentials to the HTTP server although it is on another machine and has no TLS
     #[arg(long, requires = "url")]
     plain_http: bool,
+    #[command(flatten)]
+    sign_in: SignInArgs,
     /// Variable for the command: a secret from your environment, or a plain value; repeatable
     #[arg(long = "env", value_name = "NAME|NAME=VALUE", value_parser = own_variable)]
     #[arg(requires = "command")]
@@ -72,12 +76,25 @@ fn plain_variable(name: &str, value: &str) -> HeaderReference {
     HeaderReference { name: name.to_owned(), from: format!("text:{value}") }
 }
 
+/// A server to add to the directory, or to replace the one with its name.
+pub(super) struct GivenServer {
+    pub(super) request: ServerNew,
+    pub(super) read_only: bool,
+    pub(super) sign_in: SignInArgs,
+}
+
 impl DevServerArgs {
-    pub(super) const fn is_given(&self) -> bool {
-        self.url.is_some() || !self.command.is_empty()
+    /// `None` without a URL or a command.
+    pub(super) fn into_given(mut self) -> Result<Option<GivenServer>, Failure> {
+        if self.url.is_none() && self.command.is_empty() {
+            return Ok(None);
+        }
+        let read_only = self.read_only;
+        let sign_in = std::mem::take(&mut self.sign_in);
+        Ok(Some(GivenServer { request: self.into_request()?, read_only, sign_in }))
     }
 
-    pub(super) fn into_request(mut self) -> Result<ServerNew, Failure> {
+    fn into_request(mut self) -> Result<ServerNew, Failure> {
         let usage = |text: String| Failure::from(CommandFailure::usage(&text));
         if self.url.as_ref().is_some_and(|url| !url.contains("://")) {
             let text = "put `--` before a command, or begin a URL with `https://` or `http://`";

@@ -1,9 +1,11 @@
 //! Terminal output of `tollbook load`: progress and final results.
 
 use tollbook_load::compare::Comparison;
-use tollbook_load::report::{EndpointResults, LoadReport, LoadSummary};
+use tollbook_load::report::{EndpointResults, LoadReport};
+use tollbook_load::show::FigureTable;
 use tollbook_load::steps::StepSummary;
-use tollbook_load::{LoadProgress, show};
+use tollbook_load::thresholds::ThresholdResult;
+use tollbook_load::{LoadOptions, LoadProgress, Shortfall, show, verdict};
 use tollbook_verify::progress;
 
 use crate::commands::{Failure, Output, note, out};
@@ -12,26 +14,28 @@ use crate::commands::{Failure, Output, note, out};
 const NEWS_LINES: f64 = 10.0;
 
 /// Prints a run's progress, and tracks how much has been printed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ProgressPrinter {
+    /// Each stage then gets a line of its own.
+    has_several_stages: bool,
     /// The tenths of the run for which a line has been printed.
     lines: f64,
 }
 
 impl ProgressPrinter {
-    pub(super) fn tell(&mut self, news: &LoadProgress) {
+    pub(super) const fn of(options: &LoadOptions) -> Self {
+        Self { has_several_stages: options.pace.has_several_stages(), lines: 0.0 }
+    }
+
+    pub(super) fn tell(&mut self, news: &LoadProgress<'_>) {
         match news {
-            LoadProgress::Begins { called, is_tool, is_our_choice, servers } => {
-                for (url, revision) in servers {
-                    note(&format!("calling `{called}` at {url}, revision {revision}"));
-                }
-                if *is_our_choice && !is_tool {
-                    note(
-                        "no tool is read-only and needs no arguments, so `tools/list` is measured; \
-                         pass `--tool NAME` to call a tool",
-                    );
-                }
+            LoadProgress::Begins { called, url, revision } => {
+                note(&format!("sending {called} to {url}, revision {revision}"));
             }
+            LoadProgress::HasNoHarmlessTool => note(
+                "no tool is read-only and needs no arguments, so `tools/list` is measured; pass \
+                 `--tool NAME` to call a tool",
+            ),
             LoadProgress::Goes { seconds, of, per_second, p50_ms, p99_ms, failed } => {
                 let failed = match failed {
                     0 => String::new(),
@@ -50,6 +54,12 @@ impl ProgressPrinter {
                 );
                 self.goes(&line, seconds / of);
             }
+            LoadProgress::StageEnded(stage) => note(&format!(
+                "{:>9} calls per second: {}, p99 {}",
+                show::digits(stage.reached_rate()),
+                stage.shortfall.map_or("sustained", Shortfall::text),
+                show::millis(stage.total.p99_ms)
+            )),
         }
     }
 
@@ -58,73 +68,80 @@ impl ProgressPrinter {
     fn goes(&mut self, line: &str, part: f64) {
         if progress::is_visible() {
             progress::step(line);
-        } else if part * NEWS_LINES >= self.lines + 1.0 {
+        } else if !self.has_several_stages && part * NEWS_LINES >= self.lines + 1.0 {
             self.lines = (part * NEWS_LINES).floor();
             note(line);
         }
     }
 }
 
+/// Prints the figures, and ends with one sentence for each endpoint.
 pub(super) fn print(
     report: &LoadReport,
     comparison: Option<&Comparison>,
-    output: Output,
+    thresholds: &[ThresholdResult],
 ) -> Result<(), Failure> {
-    if matches!(output, Output::Json | Output::Jsonl) {
-        return out::json(report);
-    }
     out::line(&show::setup(report))?;
-    for measured in &report.endpoints {
-        print_one(measured)?;
+    for endpoint in &report.endpoints {
+        print_figures(report, endpoint)?;
     }
-    match comparison {
-        Some(comparison) => {
-            let names = report.endpoints.iter().map(|one| one.name.clone().unwrap_or_default());
-            differences(comparison, &names.collect::<Vec<_>>())
-        }
-        None => Ok(()),
+    if let Some(comparison) = comparison {
+        let names = report.endpoints.iter().map(|one| one.name.clone().unwrap_or_default());
+        differences(comparison, &names.collect::<Vec<_>>())?;
     }
+    out::line("")?;
+    thresholds.iter().try_for_each(|result| out::line(&result.text))?;
+    for endpoint in &report.endpoints {
+        print_conclusion(report, endpoint, endpoint.name.as_deref())?;
+    }
+    Ok(())
 }
 
-fn print_one(measured: &EndpointResults) -> Result<(), Failure> {
-    let name = measured.name.as_ref().map(|name| format!("{name}: "));
-    let name = name.unwrap_or_default();
+pub(super) fn print_conclusion(
+    report: &LoadReport,
+    endpoint: &EndpointResults,
+    name: Option<&str>,
+) -> Result<(), Failure> {
+    let name = name.map(|name| format!("{name}: ")).unwrap_or_default();
+    let mut sentences = verdict::limits(report, endpoint);
+    sentences.push(verdict::sentence(report, endpoint));
+    sentences.iter().try_for_each(|sentence| out::line(&format!("{name}{sentence}")))
+}
+
+fn print_figures(report: &LoadReport, endpoint: &EndpointResults) -> Result<(), Failure> {
+    let name = endpoint.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
     out::line("")?;
-    out::line(&format!("{name}{}", show::subject(measured)))?;
-    out::line(&show::verdict(measured))?;
-    for seen in &measured.faults {
+    out::line(&format!("{name}{}", show::subject(endpoint)))?;
+    out::line(&verdict::counts(endpoint))?;
+    for seen in &endpoint.faults {
         let words = seen.words.as_ref().map(|words| format!(": {words}"));
         let words = words.unwrap_or_default();
         out::line(&format!("  {}  {}{words}", show::count(seen.calls), seen.what))?;
     }
-    let rates = measured.by_rate();
-    let several = if rates.len() > 1 { Vec::from_iter(rates.iter()) } else { Vec::new() };
-    let rows = several.into_iter().map(|(rate, figures)| row(show::digits(*rate), figures));
-    let rows: Vec<Vec<String>> = rows.chain([row("all".to_owned(), &measured.total)]).collect();
-    let heads =
-        ["due/s", "calls", "failed", "responses/s", "p50", "p90", "p99", "p99.9", "longest"];
-    out::list(Output::Table, &rows, &heads, Clone::clone)?;
-    print_steps(&measured.steps)
+    print_table(&show::rules_table(endpoint))?;
+    print_table(&show::rates_table(endpoint))?;
+    print_table(&steps_with_bars(show::shown_steps(report, endpoint)))
 }
 
-/// Prints where the gateway spent the time, with a bar for each median.
-fn print_steps(steps: &[StepSummary]) -> Result<(), Failure> {
-    const BAR_MAX: u8 = 30;
-    if steps.is_empty() {
+fn print_table(table: &FigureTable) -> Result<(), Failure> {
+    if table.rows.is_empty() {
         return Ok(());
     }
-    let longest = steps.iter().map(|step| step.p50_ms).fold(0.0, f64::max);
-    let heads: Vec<&str> = show::STEP_HEADS.into_iter().chain([""]).collect();
     out::line("")?;
-    out::list(Output::Table, steps, &heads, |step| {
-        let reaches = |part: &u8| longest * f64::from(*part) < step.p50_ms * f64::from(BAR_MAX);
-        let bar = "█".repeat((0..BAR_MAX).take_while(reaches).count());
-        show::step_cells(step).into_iter().chain([bar]).collect()
-    })
+    out::list(Output::Table, &table.rows, &table.heads, Clone::clone)
 }
 
-fn row(rate: String, figures: &LoadSummary) -> Vec<String> {
-    [rate].into_iter().chain(show::cells(figures)).collect()
+/// Where the gateway spent the time, with a bar for each median.
+fn steps_with_bars(steps: &[StepSummary]) -> FigureTable {
+    const BAR_MAX: u8 = 30;
+    let longest = steps.iter().map(|step| step.p50_ms).fold(0.0, f64::max);
+    let mut table = show::steps_table(steps);
+    table.heads.push("");
+    for (row, step) in table.rows.iter_mut().zip(steps) {
+        let reaches = |part: &u8| longest * f64::from(*part) < step.p50_ms * f64::from(BAR_MAX);
+        row.push("█".repeat((0..BAR_MAX).take_while(reaches).count()));
+    }
+    table
 }
 
 pub(super) fn differences(comparison: &Comparison, names: &[String]) -> Result<(), Failure> {

@@ -3,19 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use tollbook_base::text::shown;
 use tollbook_base::units;
-use tollbook_control::dir::read_value;
 use tollbook_gate::token::{self, TokenClass};
 use tollbook_load::BearerHeader;
 use tollbook_mcp::Version;
 
 use crate::commands::Failure;
+use crate::commands::policy::text_of;
 use crate::commands::text_file::decode_file;
 
-/// The largest value of `--size`.
+/// The largest request or result.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 /// The highest rate, in calls per second.
 const RATE_MAX: f64 = 10_000_000.0;
@@ -50,12 +50,10 @@ pub(super) fn read_length(
     length.ok_or_else(|| argument(name, text, "a duration, such as `30s`, `5m` or `2h`"))
 }
 
-pub(super) fn read_size(text: &str) -> Result<usize, Failure> {
+pub(super) fn read_size(name: &'static str, text: &str) -> Result<usize, Failure> {
     let bytes = units::read_size(text).and_then(|bytes| usize::try_from(bytes).ok());
     let bytes = bytes.filter(|bytes| *bytes <= REQUEST_BYTES_MAX);
-    bytes.ok_or_else(|| {
-        argument("--size", text, "a size up to 64 MiB, such as `4096`, `64k` or `1m`")
-    })
+    bytes.ok_or_else(|| argument(name, text, "a size up to 64 MiB, such as `4096`, `64k` or `1m`"))
 }
 
 pub(super) fn read_revision(text: &str) -> Result<Version, Failure> {
@@ -65,28 +63,31 @@ pub(super) fn read_revision(text: &str) -> Result<Version, Failure> {
     known.ok_or_else(|| argument("--revision", text, wanted))
 }
 
-pub(super) fn read_arguments(text: &str) -> Result<Value, Failure> {
-    let wanted = "a JSON object, or `@FILE` with one";
+/// The text of a JSON object, which is not parsed further, so that no number is rounded.
+pub(super) fn read_arguments(text: &str) -> Result<String, Failure> {
     let json = match text.strip_prefix('@') {
-        None => text.as_bytes().to_vec(),
-        Some(path) => {
-            let bytes = std::fs::read(path)
-                .map_err(|source| Failure::File { path: path.into(), source })?;
-            decode_file(path.as_ref(), &bytes)?.into_bytes()
-        }
+        None => text.to_owned(),
+        Some(path) => text_of(path.as_ref())?,
     };
-    let value: Option<Value> = serde_json::from_slice(&json).ok();
-    let value = value.filter(Value::is_object);
-    value.ok_or_else(|| argument("--arguments", text, wanted))
+    let object = serde_json::from_str::<&RawValue>(&json).ok().map(RawValue::get);
+    let object = object.filter(|json| json.starts_with('{')).map(str::to_owned);
+    object.ok_or_else(|| argument("--arguments", text, "a JSON object, or `@FILE` with one"))
 }
 
-pub(super) fn read_token(path: &Path) -> Result<BearerHeader, Failure> {
-    let text = read_value(path)?;
-    let text = text.strip_prefix("Bearer ").unwrap_or(&text);
-    let wanted = "a file that holds the endpoint's token and nothing else";
-    // Reject an admin token: it controls a node, and must never be sent to an MCP endpoint.
-    let is_admin = token::Token::parse_as(TokenClass::Admin, text).is_ok();
-    let token = Some(text).filter(|text| !text.is_empty() && !is_admin);
-    let token = token.and_then(BearerHeader::new);
-    token.ok_or_else(|| argument("--token-file", path, wanted))
+/// Reads one token from each line that is not blank.
+pub(super) fn read_tokens(path: &Path) -> Result<Vec<BearerHeader>, Failure> {
+    let bytes =
+        std::fs::read(path).map_err(|source| Failure::File { path: path.to_owned(), source })?;
+    let text = decode_file(path, &bytes)?;
+    // Concatenated files have a byte order mark on later lines too.
+    let lines = text.split(['\n', '\r', '\u{feff}']).map(str::trim).filter(|it| !it.is_empty());
+    let tokens = lines.map(|line| {
+        let text = line.strip_prefix("Bearer ").unwrap_or(line);
+        // An admin token controls a node, and must never be sent to an MCP endpoint.
+        let is_admin = token::Token::parse_as(TokenClass::Admin, text).is_ok();
+        if is_admin { None } else { BearerHeader::new(text) }
+    });
+    let tokens = tokens.collect::<Option<Vec<_>>>().filter(|tokens| !tokens.is_empty());
+    let wanted = "a file that has one of the endpoint's tokens on each line, and nothing else";
+    tokens.ok_or_else(|| argument("--token-file", path, wanted))
 }

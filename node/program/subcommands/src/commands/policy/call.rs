@@ -30,17 +30,17 @@ const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 
 /// The decision for one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct CallEvaluation {
+pub(in crate::commands) struct CallEvaluation {
     pub(super) verdict: &'static str,
     pub(super) rule: Option<String>,
     pub(super) pointer: Option<String>,
     pub(super) reason: Option<String>,
-    pub(super) message: Option<String>,
+    pub(in crate::commands) message: Option<String>,
 }
 
 /// Why a text is not a call that can be evaluated.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum MalformedCall {
+pub(in crate::commands) enum MalformedCall {
     /// `arguments` is not an object.
     Arguments,
     /// `user`, `time` or `checks` is invalid, for this reason.
@@ -58,9 +58,9 @@ pub(super) enum MalformedCall {
 }
 
 /// A policy's text and compiled form, with the gateway that counts its calls.
-pub(super) struct OfflineEvaluator {
-    pub(super) text: String,
-    pub(super) policy: Arc<Policy>,
+pub(in crate::commands) struct OfflineEvaluator {
+    pub(in crate::commands) text: String,
+    pub(in crate::commands) policy: Arc<Policy>,
     pub(super) gateway: SingleGrantGateway,
     /// The accepted schemas, by tool.
     pub(super) schemas: BTreeMap<String, Arc<CompiledTool>>,
@@ -68,7 +68,7 @@ pub(super) struct OfflineEvaluator {
 
 /// A well-formed call that can be evaluated.
 #[derive(Debug)]
-pub(super) struct OfflineCall {
+pub(in crate::commands) struct OfflineCall {
     json: Json,
 }
 
@@ -80,12 +80,12 @@ impl OfflineEvaluator {
     }
 
     /// Reads a policy file. `None` if it has errors, which have been printed.
-    pub(super) fn open(path: &Path) -> Result<Option<Self>, Failure> {
+    pub(in crate::commands) fn open(path: &Path) -> Result<Option<Self>, Failure> {
         Ok(Self::of_text(path, text_of(path)?))
     }
 
     /// As [`Self::open`], for a text that has been read. Errors are reported under `path`.
-    pub(super) fn of_text(path: &Path, text: String) -> Option<Self> {
+    pub(in crate::commands) fn of_text(path: &Path, text: String) -> Option<Self> {
         match check(&text) {
             Ok(policy) => Some(Self::new(text, policy)),
             Err(found) => {
@@ -153,7 +153,7 @@ impl CallEvaluation {
 }
 
 impl MalformedCall {
-    pub(super) fn line(&self) -> CallEvaluation {
+    pub(in crate::commands) fn line(&self) -> CallEvaluation {
         let (reason, message) = match self {
             Self::Arguments => ("arguments", "`arguments` is not an object".to_owned()),
             Self::Inputs(why) => ("inputs", (*why).to_owned()),
@@ -176,7 +176,7 @@ impl MalformedCall {
 
 impl OfflineCall {
     /// Parses a call with the strict JSON profile that the gateway uses.
-    pub(super) fn read(bytes: Vec<u8>) -> Result<Self, MalformedCall> {
+    pub(in crate::commands) fn read(bytes: Vec<u8>) -> Result<Self, MalformedCall> {
         let text = String::from_utf8(bytes).map_err(|_| MalformedCall::Utf8)?;
         let json = parse(text, &ProfileLimits::CALL).map_err(MalformedCall::Json)?;
         let root = call(json.root());
@@ -193,15 +193,15 @@ impl OfflineCall {
         }
     }
 
-    pub(super) fn tool(&self) -> Cow<'_, str> {
+    pub(in crate::commands) fn tool(&self) -> Cow<'_, str> {
         tool(call(self.json.root())).expect("a call that was read has the name of a tool")
     }
 
-    pub(super) fn fields(&self) -> Value<'_> {
+    pub(in crate::commands) fn fields(&self) -> Value<'_> {
         self.json.root()
     }
 
-    pub(super) fn arguments(&self) -> Option<Value<'_>> {
+    pub(in crate::commands) fn arguments(&self) -> Option<Value<'_>> {
         call(self.json.root()).get("arguments")
     }
 }
@@ -252,7 +252,7 @@ fn as_calls(bytes: &[u8]) -> Vec<u8> {
 
 /// Passes each call of a file to `show` with its line number, and returns whether there were any.
 /// The file has one call per line, which is streamed, or is a JSON array or a sequence of objects.
-pub(super) fn each_call(
+pub(in crate::commands) fn each_call(
     path: &Path,
     mut show: impl FnMut(u64, Vec<u8>) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {

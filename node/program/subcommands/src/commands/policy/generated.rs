@@ -22,7 +22,7 @@ pub(super) fn unwritable(error: UnwritablePolicy) -> Failure {
     Failure::Node { code: "TB-POLICY-WRITE", exit: Exit::Failed, source: error.into() }
 }
 
-pub(super) fn read_tools(path: &Path) -> Result<Vec<DescribedTool>, Failure> {
+pub(in crate::commands) fn read_tools(path: &Path) -> Result<Vec<DescribedTool>, Failure> {
     let list = ToolsFile::parse(&text_of(path)?).map_err(|error| unusable(path, &error))?;
     if list.is_partial {
         warn(&format!(

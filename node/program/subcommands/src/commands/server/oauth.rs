@@ -12,6 +12,7 @@ use tollbook_upstream::Target;
 
 use super::ServerNameArgs;
 use crate::browser::{self, Callback};
+use crate::client::AdminClient;
 use crate::commands::credential::{value, warn_not_revoked};
 use crate::commands::run::{failure, runtime};
 use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
@@ -20,7 +21,6 @@ use crate::commands::{Exit, Failure, NodeArgs, Output, note, out, warn};
 const PASTED_BYTES_MAX: u64 = 16 << 10;
 
 #[derive(Args, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::commands) struct ConnectOAuth {
     /// Server name or ID
     name: String,
@@ -31,21 +31,12 @@ pub(in crate::commands) struct ConnectOAuth {
     #[arg(long, requires = "client_secret")]
     #[arg(conflicts_with_all = ["each_owner", "client_document", "port", "redirect"])]
     client_credentials: bool,
-    /// ID of an OAuth client that you registered with the issuer
-    #[arg(long, value_name = "ID")]
-    client_id: Option<String>,
-    /// Where to read the client secret
-    #[arg(long, value_name = "file:PATH|env:VAR", requires = "client_id")]
-    client_secret: Option<String>,
     /// URL of your client metadata document, if the issuer supports one
     #[arg(long, value_name = "URL")]
     client_document: Option<String>,
     /// Exact issuer identifier, if the server publishes none or a different one
     #[arg(long, value_name = "URL")]
     issuer: Option<String>,
-    /// Scope to request instead of those that the server advertises; repeatable
-    #[arg(long = "scope", value_name = "SCOPE")]
-    scopes: Vec<String>,
     /// Resource indicator, or `none` if the issuer rejects it [default: the server's URL]
     #[arg(long, value_name = "URL|none")]
     resource: Option<String>,
@@ -55,76 +46,114 @@ pub(in crate::commands) struct ConnectOAuth {
     /// Continue even if the issuer's metadata does not list PKCE
     #[arg(long)]
     assume_pkce: bool,
-    /// Private network that the issuer may be in, such as `10.0.0.0/8`; repeatable
-    #[arg(long = "auth-network", value_name = "CIDR", value_parser = network)]
-    networks: Vec<String>,
     /// Port of the redirect URI `http://127.0.0.1:PORT/callback` [default: a free port]
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", conflicts_with = "redirect")]
     port: Option<u16>,
-    /// Registered redirect URI; anything but `http` on `localhost` or `127.0.0.1` needs --headless
-    #[arg(long, value_name = "URL", value_parser = redirect, conflicts_with = "port")]
-    redirect: Option<String>,
-    /// Print the authorization URL instead of opening a browser, and read the final URL from stdin
-    #[arg(long)]
-    headless: bool,
+    #[command(flatten)]
+    sign_in: SignInArgs,
     #[command(flatten)]
     node: NodeArgs,
 }
 
+/// The flags of a sign-in that `tollbook dev` has too.
+#[derive(Args, Clone, Debug, Default)]
+pub(in crate::commands) struct SignInArgs {
+    /// ID of an OAuth client that you registered with the issuer
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// Where to read the client secret
+    #[arg(long, value_name = "file:PATH|env:VAR", requires = "client_id")]
+    client_secret: Option<String>,
+    /// Scope to request instead of those that the server advertises; repeatable
+    #[arg(long = "scope", value_name = "SCOPE")]
+    scopes: Vec<String>,
+    /// Private network that the issuer may be in, such as `10.0.0.0/8`; repeatable
+    #[arg(long = "auth-network", value_name = "CIDR", value_parser = network)]
+    networks: Vec<String>,
+    /// Registered redirect URI; anything but `http` on `localhost` or `127.0.0.1` needs --headless
+    #[arg(long, value_name = "URL", value_parser = redirect)]
+    redirect: Option<String>,
+    /// Print the authorization URL instead of opening a browser, and read the final URL from stdin
+    #[arg(long)]
+    headless: bool,
+}
+
 pub(super) fn connect(asked: ConnectOAuth, output: Output) -> Result<(), Failure> {
-    let secret = asked.client_secret.map(|from| value("--client-secret", &from)).transpose()?;
-    let client = asked.node.client()?;
-    let runtime = runtime()?;
-    let unanswered = |error| failure("TB-OAUTH-BROWSER", Exit::Failed, error);
-    let listen = |port| runtime.block_on(Callback::listen(port)).map_err(unanswered);
-    let (redirect, callback) = match asked.redirect {
-        _ if asked.client_credentials => (String::new(), None),
-        Some(given) if asked.headless => (given, None),
-        Some(given) => {
-            let callback = listen(local_port(&given)?)?;
-            (given, Some(callback))
-        }
-        None => {
-            let callback = listen(asked.port.unwrap_or(0))?;
-            // With `--headless`, close the listener, or a browser on this machine would hang on it.
-            (callback.url.clone(), (!asked.headless).then_some(callback))
-        }
-    };
-    let scopes = asked.scopes.iter().flat_map(|text| text.split_whitespace());
     let options = ConnectOptions {
         each_owner: asked.each_owner,
         client_credentials: asked.client_credentials,
-        redirect,
-        client_id: asked.client_id,
-        client_secret: secret.map(|secret| secret.to_string()),
         client_document: asked.client_document,
         issuer: asked.issuer,
-        scopes: scopes.map(str::to_owned).collect(),
         resource: asked.resource,
         parameters: asked.parameters.into_iter().collect(),
         assume_pkce: asked.assume_pkce,
-        networks: asked.networks,
+        ..ConnectOptions::default()
     };
-    let path = ["servers", &asked.name, "oauth"];
-    let ConnectBegun { address, state } = client.send(Method::POST, &path, &options)?;
-    let Some(state) = state else {
-        if asked.each_owner {
-            note(&format!("users connect their accounts when they sign in, or at {address}"));
-        }
-        return show(&client.get(&["servers", &asked.name])?, output);
-    };
-    note(&format!("open this URL in a browser to sign in:\n{address}"));
-    let query = if let Some(callback) = callback {
-        let answer = async {
-            browser::open(&address);
-            callback.answer(&state).await
+    let client = asked.node.client()?;
+    show(&asked.sign_in.connect(&client, &asked.name, options, asked.port)?, output)
+}
+
+impl SignInArgs {
+    /// Also lets the issuer be on this machine.
+    pub(in crate::commands) fn allow_loopback(&mut self) {
+        self.networks.extend(["127.0.0.0/8", "::1/128"].map(str::to_owned));
+    }
+
+    /// Connects a server, in a browser if that is needed. `options` has those of the other flags,
+    /// and `port` is the one for the browser's return.
+    pub(in crate::commands) fn connect(
+        self,
+        client: &AdminClient,
+        server: &str,
+        options: ConnectOptions,
+        port: Option<u16>,
+    ) -> Result<api::Server, Failure> {
+        let secret = self.client_secret.map(|from| value("--client-secret", &from)).transpose()?;
+        let runtime = runtime()?;
+        let unanswered = |error| failure("TB-OAUTH-BROWSER", Exit::Failed, error);
+        let listen = |port| runtime.block_on(Callback::listen(port)).map_err(unanswered);
+        let (redirect, callback) = match self.redirect {
+            _ if options.client_credentials => (String::new(), None),
+            Some(given) if self.headless => (given, None),
+            Some(given) => {
+                let callback = listen(local_port(&given)?)?;
+                (given, Some(callback))
+            }
+            None => {
+                let callback = listen(port.unwrap_or(0))?;
+                // With `--headless`, close the listener, or a browser on this machine would hang.
+                (callback.url.clone(), (!self.headless).then_some(callback))
+            }
         };
-        runtime.block_on(answer).map_err(unanswered)?
-    } else {
-        pasted()?
-    };
-    let server: api::Server = client.send(Method::PUT, &path, &BrowserAnswer { query })?;
-    show(&server, output)
+        let scopes = self.scopes.iter().flat_map(|text| text.split_whitespace());
+        let options = ConnectOptions {
+            redirect,
+            client_id: self.client_id,
+            client_secret: secret.map(|secret| secret.to_string()),
+            scopes: scopes.map(str::to_owned).collect(),
+            networks: self.networks,
+            ..options
+        };
+        let path = ["servers", server, "oauth"];
+        let ConnectBegun { address, state } = client.send(Method::POST, &path, &options)?;
+        let Some(state) = state else {
+            if options.each_owner {
+                note(&format!("users connect their accounts when they sign in, or at {address}"));
+            }
+            return Ok(client.get(&["servers", server])?);
+        };
+        note(&format!("open this URL in a browser to sign in:\n{address}"));
+        let query = if let Some(callback) = callback {
+            let answer = async {
+                browser::open(&address);
+                callback.answer(&state).await
+            };
+            runtime.block_on(answer).map_err(unanswered)?
+        } else {
+            pasted()?
+        };
+        Ok(client.send(Method::PUT, &path, &BrowserAnswer { query })?)
+    }
 }
 
 fn show(server: &api::Server, output: Output) -> Result<(), Failure> {
