@@ -77,7 +77,7 @@ fn check_server(gateway: &Gateway, server: &Server, grant: GrantId) -> Option<Se
         let connector = state.connectors.get(&server.id);
         connector.is_some_and(|it| !it.each_owner || it.url != url)
     });
-    let bearer = affects_all.then(|| gateway.servers.broker.bearer(grant, url))?;
+    let bearer = affects_all.then(|| gateway.servers.broker.bearer(holder, url))?;
     Some(ServerOutage::new("no_token", bearer.err()?.to_string()))
 }
 

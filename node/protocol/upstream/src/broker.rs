@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use tollbook_commands::command::{GrantId, SignInId};
+use tollbook_commands::command::SignInId;
 
 use crate::secret::StoredCredential;
+use crate::stdio::ProcessOwner;
 
 /// Why a call has no token for its server. The message is for the client, and has no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,22 +18,22 @@ pub struct NoToken(pub String);
 
 /// Obtains and renews tokens. Each future ends within 15 s, and may be dropped at any time.
 pub trait Broker: fmt::Debug + Send + Sync {
-    /// Returns once the grant's server can be called: its OAuth token is ready, if it uses one, and
-    /// so is an exchanged token for each of these audiences.
+    /// Returns once the server can be called: its OAuth token is ready, if it uses one, and so is an
+    /// exchanged token for each of these audiences.
     fn prepare<'a>(
         &'a self,
-        grant: GrantId,
+        caller: ProcessOwner,
         audiences: Vec<&'a str>,
     ) -> BoxFuture<'a, Result<(), NoToken>>;
 
-    /// The current `Authorization` value for the grant's server at `url`.
-    fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken>;
+    /// The current `Authorization` value for the server at `url`.
+    fn bearer(&self, caller: ProcessOwner, url: &str) -> Result<StoredCredential, NoToken>;
 
     /// Replaces an `Authorization` value that the server has rejected. Returns true once there is a
     /// new one, or false if none is available now.
     fn replace<'a>(
         &'a self,
-        grant: GrantId,
+        caller: ProcessOwner,
         refused: &'a StoredCredential,
     ) -> BoxFuture<'a, Result<bool, NoToken>>;
 

@@ -188,3 +188,13 @@ fn both_forms_of_token_exchange_give_a_server_the_callers_token() {
         fixture.finish(&[]);
     }
 }
+
+#[test]
+fn a_connected_server_is_asked_for_its_tools_before_it_has_a_grant() {
+    let fixture = SsoFixture::start(1, "");
+    let issuer = Issuer::start(json!({}));
+    fixture.admin(&["server", "add", "wiki", "--url", &issuer.server]);
+    assert!(fixture.connect("wiki", &[LOOPBACK]).status.success());
+    fixture.admin(&["server", "set", "wiki", "--timeout", "20s"]);
+    assert_eq!(issuer.state().ran.first().map(String::as_str), Some("admin"));
+}

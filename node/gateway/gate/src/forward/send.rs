@@ -57,7 +57,7 @@ pub(super) fn authorize(
         return Ok(None);
     }
     let url = grant.upstream.url().unwrap_or_default();
-    let bearer = gateway.servers.broker.bearer(grant.id, url).map_err(NotSent::NoToken)?;
+    let bearer = gateway.servers.broker.bearer(grant.holder(), url).map_err(NotSent::NoToken)?;
     outgoing.headers.insert(AUTHORIZATION, bearer.value.clone());
     Ok(Some(bearer))
 }
@@ -148,7 +148,7 @@ pub(crate) async fn get_credentials(gateway: &Gateway, grant: &Grant) -> Result<
     if grant.is_connected || !audiences.is_empty() {
         check_unlocked()?;
         let began = gateway.clock.moment();
-        let prepared = gateway.servers.broker.prepare(grant.id, audiences);
+        let prepared = gateway.servers.broker.prepare(grant.holder(), audiences);
         prepared.await.map_err(Refusal::NoToken)?;
         waited = gateway.clock.moment().left(began);
     }

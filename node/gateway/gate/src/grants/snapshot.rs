@@ -427,16 +427,8 @@ pub(crate) fn own(state: &State, id: ServerId) -> Option<Grant> {
     if server.upstream.is_hooks() {
         return None;
     }
-    // A server's OAuth tokens are looked up through a grant.
-    let any = || {
-        state
-            .grants
-            .on_server(id)
-            .filter(|grant| grant.revoked_at.is_none())
-            .find(|grant| !state.is_grant_suspended(&grant.id))
-    };
     Some(Grant(Arc::new(GrantSnapshot {
-        id: if is_connected { any()?.id } else { GATEWAY_GRANT },
+        id: GATEWAY_GRANT,
         server: id,
         revision: 0,
         server_revision: server.revision,

@@ -93,7 +93,7 @@ impl Exchange<'_> {
         if first.status() != StatusCode::UNAUTHORIZED {
             return Ok(first);
         }
-        let replaced = gateway.servers.broker.replace(grant.id, &refused);
+        let replaced = gateway.servers.broker.replace(grant.holder(), &refused);
         let refusal =
             match tokio::time::timeout(send_by.left(gateway.clock.moment()), replaced).await {
                 Ok(Ok(false)) => return Ok(first),

@@ -9,6 +9,7 @@ use tollbook_upstream::broker::{Broker, NoToken};
 use tollbook_upstream::secret::{
     CredentialStore, Reference, SecretError, SecretValue, StoredCredential,
 };
+use tollbook_upstream::stdio::{GATEWAY_GRANT, ProcessOwner};
 
 use super::{TOKENS_WITHIN, TokenBroker};
 use crate::oauth::store::{StoredTokens, TokenSlot};
@@ -64,14 +65,18 @@ impl TokenRequester {
 
 impl TokenBroker {
     /// `url` is the call's destination, if it is already determined.
-    fn borrower(&self, grant: GrantId, url: Option<&str>) -> Result<TokenRequester, NoToken> {
+    fn borrower(&self, caller: ProcessOwner, url: Option<&str>) -> Result<TokenRequester, NoToken> {
         self.store.replica.read(|state| {
-            let grant = state
-                .grants
-                .get(&grant)
-                .ok_or_else(|| no_token("the grant is no longer active"))?;
-            let connector = state.connectors.get(&grant.server);
-            let url = url.or_else(|| state.servers.get(&grant.server)?.upstream.url());
+            // The gateway lists a server's tools for no user, and before the server has a grant.
+            let owner = if caller.grant == GATEWAY_GRANT {
+                None
+            } else {
+                let grant = state.grants.get(&caller.grant);
+                let grant = grant.ok_or_else(|| no_token("the grant is no longer active"))?;
+                state.acting_user(grant).map(str::to_owned)
+            };
+            let connector = state.connectors.get(&caller.server);
+            let url = url.or_else(|| state.servers.get(&caller.server)?.upstream.url());
             if connector.is_some_and(|connector| Some(&*connector.url) != url) {
                 return Err(no_token(
                     "the server's URL has changed since it was connected; an administrator must \
@@ -79,11 +84,7 @@ impl TokenBroker {
                 ));
             }
             let connector = connector.map(|connector| (connector.id, connector.each_owner));
-            Ok(TokenRequester {
-                server: grant.server,
-                owner: state.acting_user(grant).map(str::to_owned),
-                connector,
-            })
+            Ok(TokenRequester { server: caller.server, owner, connector })
         })
     }
 
@@ -121,8 +122,8 @@ impl TokenBroker {
         }
     }
 
-    async fn prepare_all(&self, grant: GrantId, audiences: Vec<&str>) -> Result<(), NoToken> {
-        let borrower = self.borrower(grant, None)?;
+    async fn prepare_all(&self, caller: ProcessOwner, audiences: Vec<&str>) -> Result<(), NoToken> {
+        let borrower = self.borrower(caller, None)?;
         if borrower.connector.is_some() {
             self.current(&borrower.slot()?, &borrower.server).await?;
         }
@@ -149,11 +150,11 @@ impl TokenBroker {
 impl Broker for TokenBroker {
     fn prepare<'a>(
         &'a self,
-        grant: GrantId,
+        caller: ProcessOwner,
         audiences: Vec<&'a str>,
     ) -> BoxFuture<'a, Result<(), NoToken>> {
         Box::pin(async move {
-            let prepared = tokio::time::timeout(TOKENS_WITHIN, self.prepare_all(grant, audiences));
+            let prepared = tokio::time::timeout(TOKENS_WITHIN, self.prepare_all(caller, audiences));
             prepared.await.unwrap_or_else(|_| Err(late()))
         })
     }
@@ -167,8 +168,8 @@ impl Broker for TokenBroker {
         Some(claims)
     }
 
-    fn bearer(&self, grant: GrantId, url: &str) -> Result<StoredCredential, NoToken> {
-        let borrower = self.borrower(grant, Some(url))?;
+    fn bearer(&self, caller: ProcessOwner, url: &str) -> Result<StoredCredential, NoToken> {
+        let borrower = self.borrower(caller, Some(url))?;
         let slot = borrower.slot()?;
         let stored = self
             .store
@@ -176,7 +177,7 @@ impl Broker for TokenBroker {
             .map_err(undecryptable)?
             .ok_or_else(|| self.signed_out(&slot, &borrower.server))?;
         // If the connector was replaced meanwhile, the tokens may be for another URL.
-        if self.borrower(grant, Some(url))? != borrower {
+        if self.borrower(caller, Some(url))? != borrower {
             return Err(late());
         }
         Ok(StoredCredential { value: stored.tokens.header("Bearer "), version: stored.at.version })
@@ -184,11 +185,11 @@ impl Broker for TokenBroker {
 
     fn replace<'a>(
         &'a self,
-        grant: GrantId,
+        caller: ProcessOwner,
         refused: &'a StoredCredential,
     ) -> BoxFuture<'a, Result<bool, NoToken>> {
         Box::pin(async move {
-            let borrower = self.borrower(grant, None)?;
+            let borrower = self.borrower(caller, None)?;
             let slot = borrower.slot()?;
             let signed_out = || self.signed_out(&slot, &borrower.server);
             let stored = self.store.tokens(&slot).map_err(undecryptable)?.ok_or_else(signed_out)?;
