@@ -76,7 +76,7 @@ impl DevSetup {
         let access = DevAccess { token: &now.token, base_url, console: &self.console };
         out::text(&instructions(&servers, &access))?;
         let changed = now.change_since(&self.last);
-        out::line(&format!("{changed}{} Each decision appears here.", self.how_to_stop))?;
+        out::text(&format!("{changed}{} Each decision appears here.\n", self.how_to_stop))?;
         let dir = shell_word(&self.dir.to_string_lossy());
         let feed = DecisionFeed { client, servers, dir, has_guessed: Cell::new(false) };
         feed.follow(&place.client(|_| None)?, status.records)

@@ -8,7 +8,8 @@ use std::time::Duration;
 use http::Method;
 
 use tollbook_api::{
-    Policy, PolicyApplied, Server, ServerNew, ServerRecommendation, StdioOptions, StdioSandbox,
+    Disconnected, Policy, PolicyApplied, Server, ServerNew, ServerRecommendation, StdioOptions,
+    StdioSandbox,
 };
 use tollbook_base::clock::Clock;
 use tollbook_oauth::connector::ConnectOptions;
@@ -104,6 +105,10 @@ impl ServerStart<'_> {
         {
             note(&format!("It replaces this directory's `{name}`. `--server NAME` would add it."));
         }
+        // The tokens of a sign-in are only for the URL that they were issued for.
+        if former.oauth.is_some() && former.url != request.url {
+            self.client.delete::<Disconnected>(&["servers", name, "oauth"])?;
+        }
         let replaced: Server = self.client.send(Method::PUT, &["servers", name], &request)?;
         // The node does not ask a server again whose definition is unchanged.
         if replaced.stdio.is_none() {
@@ -176,7 +181,10 @@ impl ServerStart<'_> {
         let client = self.client;
         let path = ["policies", name];
         if !self.given.read_only && existing(client.get::<Policy>(&path))?.is_some() {
-            note(&format!("The policy `{name}` stays as it was; see `tollbook policy show`."));
+            note(&format!(
+                "The policy `{name}` stays as it was, and may deny tools that are new. \
+                 `tollbook policy recommend {name}` prints one for today's tools."
+            ));
             return Ok(());
         }
         let query = [("read_only", if self.given.read_only { "true" } else { "false" })];
