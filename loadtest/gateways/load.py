@@ -121,6 +121,8 @@ def load_report(
         token.write_text(endpoint.token)
         command = [str(generator[0]), "load", "run", endpoint.url, "--token-file", str(token)]
         arguments = ARGUMENTS | ({"amount": DENIED_AMOUNT} if denied else {})
+        # `--size` pads the longest string, which must not be one that the policy compares.
+        arguments |= {"note": "The customer wrote to us."}
         command += ["--tool", endpoint.tool, "--arguments", compact(arguments)]
         command += ["--size", str(workload.call_bytes), "--revision", endpoint.revision]
         command += ["--rate", str(workload.rate), "--for", f"{round(seconds * 1000)}ms"]

@@ -45,7 +45,8 @@ Call = Callable[[], Awaitable[None]]
 
 @cache
 def prose(size: int) -> str:
-    lines = (f'Shipment {number * 7919} left the "north" depot on day {number % 365}.\n' for number in range(size // 40))
+    numbers = range(size // 40)
+    lines = (f'Shipment {number * 7919} left the "north" depot on day {number % 365}.\n' for number in numbers)
     return "".join(lines)[:size]
 
 

@@ -22,12 +22,14 @@ impl Desk {
     fn new() -> Self {
         let desk = Self(TempDir::new().unwrap());
         let too_much = json!([{"path": "args.amount", "op": "gt", "value": 100}]);
-        let per_day = json!([{"counter": "echoes", "window": "day", "max": 2}]);
+        let per_day = json!([{"counter": "echoes", "scope": "grant", "window": "day", "max": 2}]);
+        let per_minute =
+            json!([{"counter": "fails", "scope": "grant", "window": "minute", "max": 60}]);
         let policy = json!({"version": "1", "default": "deny", "tools": {
             "echo": {"limits": per_day},
             "create_refund": {"deny_if": [{"conditions": too_much}]},
             "delete_pod": {"deny_if": [{"ask": "1h"}]},
-            "fail": {"limits": [{"counter": "fails", "window": "minute", "max": 60}]},
+            "fail": {"limits": per_minute},
         }});
         desk.write("policy.json", &policy.to_string());
         desk.write("calls.jsonl", CALLS);
@@ -112,6 +114,14 @@ fn one_command_measures_a_policy_on_three_throwaway_nodes() {
     );
     assert_has(&fs::read_to_string(desk.0.path().join("run.html")).unwrap(), "Rules that decided");
     assert!(!desk.has_left_files());
+}
+
+#[test]
+fn a_missed_p99_is_no_success() {
+    let done = Desk::new().run("load capacity --users 1 --rate 10 --for 1s --p99 1ms --size 512k");
+    assert_eq!(code(&done), 3, "{done:?}");
+    assert_has(&stdout(&done), "0 failed, 0 rejected");
+    assert_has(&stdout(&done), "calls per second were not sustained");
 }
 
 #[test]

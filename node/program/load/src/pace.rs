@@ -98,7 +98,7 @@ fn with_three_digits(rate: f64) -> f64 {
 }
 
 /// Judges a stage by its slices. `None` if its rate was sustained.
-pub(crate) fn judge(slices: &[SliceReport], p99_max: Option<Duration>) -> Option<Shortfall> {
+pub(crate) fn evaluate(slices: &[SliceReport], p99_max: Option<Duration>) -> Option<Shortfall> {
     let total = LoadSummary::of(slices);
     if total.right == 0 || total.unexpected() as f64 > FAILURES_MAX * total.calls as f64 {
         return Some(Shortfall::Failures);
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_slow_endpoint_is_told_from_one_that_falls_behind() {
-        let judged = |us_at: fn(u64) -> u64, p99_max_ms: u64| {
+        let evaluated = |us_at: fn(u64) -> u64, p99_max_ms: u64| {
             let slices = Vec::from_iter((0..9).map(|second| {
                 let mut slice = SliceReport {
                     at: second as f64,
@@ -186,10 +186,10 @@ mod tests {
                 slice.times_us.record(us_at(second));
                 slice
             }));
-            judge(&slices, Some(Duration::from_millis(p99_max_ms)))
+            evaluate(&slices, Some(Duration::from_millis(p99_max_ms)))
         };
-        assert_eq!(judged(|_| 900_000, 1_000), None);
-        assert_eq!(judged(|_| 900_000, 800), Some(Shortfall::Latency));
-        assert_eq!(judged(|second| 1_000 + second * 50_000, 1_000), Some(Shortfall::Backlog));
+        assert_eq!(evaluated(|_| 900_000, 1_000), None);
+        assert_eq!(evaluated(|_| 900_000, 800), Some(Shortfall::Latency));
+        assert_eq!(evaluated(|second| 1_000 + second * 50_000, 1_000), Some(Shortfall::Backlog));
     }
 }

@@ -164,7 +164,7 @@ pub struct LimitDemand {
 
 /// Calls by how they ended. Each is in one class.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CallCounts {
+pub struct ClassCounts {
     /// With a successful result.
     pub allowed: u64,
     pub denied: u64,
@@ -202,7 +202,7 @@ pub struct SliceReport {
     pub(crate) lost: u64,
     pub(crate) unsent: u64,
     /// `None` in a report of 1.2.0.
-    pub(crate) counts: Option<CallCounts>,
+    pub(crate) counts: Option<ClassCounts>,
     /// Successful responses that arrived in this slice, whenever their calls were due.
     pub(crate) came: u64,
     /// Latencies, measured from when each call was due. For a call that timed out, the time waited.
@@ -221,7 +221,7 @@ pub struct LoadSummary {
     pub lost: u64,
     pub(crate) unsent: u64,
     /// `None` in a report of 1.2.0.
-    pub counts: Option<CallCounts>,
+    pub counts: Option<ClassCounts>,
     /// Successful responses per second.
     pub per_second: f64,
     pub(crate) mean_ms: Option<f64>,
@@ -296,12 +296,18 @@ impl LoadReport {
     }
 
     /// Whether the run has found what it looked for: a sustained rate in a search, and otherwise
-    /// only successful calls.
+    /// only successful calls. A stated p99 must be met at some rate.
     pub fn is_good(&self) -> bool {
-        self.endpoints.iter().all(|one| match self.is_search() {
-            true => one.sustained_stage().is_some(),
-            false => one.total.right > 0 && one.total.right == one.total.calls,
+        self.endpoints.iter().all(|one| {
+            let has_succeeded = one.total.right > 0 && one.total.right == one.total.calls;
+            let meets_p99 = self.setup.p99_max_ms.is_none() || one.sustained_stage().is_some();
+            meets_p99 && (has_succeeded || self.is_search())
         })
+    }
+
+    /// Whether its endpoints are two policies, which were measured one after the other.
+    pub const fn has_two_policies(&self) -> bool {
+        self.setup.one_after_another
     }
 
     pub(crate) fn is_search(&self) -> bool {
@@ -430,7 +436,7 @@ impl Shortfall {
     }
 }
 
-impl CallCounts {
+impl ClassCounts {
     pub(crate) const NAMES: [&str; 5] = ["allowed", "denied", "asked", "failed", "rejected"];
 
     /// In the order of [`Self::NAMES`].
@@ -462,7 +468,7 @@ impl SliceReport {
 
 impl LoadSummary {
     pub fn of<'s>(slices: impl IntoIterator<Item = &'s SliceReport>) -> Self {
-        let mut figures = Self { counts: Some(CallCounts::default()), ..Self::default() };
+        let mut figures = Self { counts: Some(ClassCounts::default()), ..Self::default() };
         let mut times = LatencyHistogram::default();
         let mut decisions = LatencyHistogram::default();
         let mut seconds = 0.0;

@@ -12,7 +12,7 @@ use crate::connection::ConnectionReuse;
 use crate::endpoint::LoadEndpoint;
 use crate::fault::CallFault;
 use crate::options::LoadOptions;
-use crate::pace::{Pace, judge};
+use crate::pace::{Pace, evaluate};
 use crate::plan::LoadStage;
 use crate::report::{
     DecidingRule, EndpointResults, FORM, Generator, LoadReport, LoadSummary, SeenFault, Setup,
@@ -72,7 +72,7 @@ impl EndpointRecorder {
         let slices = self.slices(run, &tally, ended.cut_at.unwrap_or(u64::MAX));
         let shortfall = match ended.cut_at {
             Some(_) if options.pace.has_several_stages() => Some(Shortfall::Stopped),
-            Some(_) | None => judge(&slices, options.p99_max),
+            Some(_) | None => evaluate(&slices, options.p99_max),
         };
         self.results.stages.push(StageReport {
             rate: ended.stage.rate.map(|(from, to)| from.max(to)),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fault::{CallFault, FaultKind, words};
 use crate::histogram::LatencyHistogram;
-use crate::report::CallCounts;
+use crate::report::ClassCounts;
 use crate::steps::{PolicyLimit, ServerTiming, StepTally};
 
 /// The most rules that are counted apart. A server that imitates a gateway can make up any number.
@@ -20,7 +20,7 @@ pub(crate) struct SliceTally {
     pub(crate) wrong: u64,
     pub(crate) lost: u64,
     pub(crate) unsent: u64,
-    pub(crate) counts: CallCounts,
+    pub(crate) counts: ClassCounts,
     /// Expected responses that arrived in this slice, whenever their calls were due.
     pub(crate) came: u64,
     /// Latencies, measured from when each call was due. `None` until the first is recorded.

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::report::{CallCounts, EndpointResults, LoadReport, LoadSummary};
+use crate::report::{ClassCounts, EndpointResults, LoadReport, LoadSummary};
 use crate::show;
 
 type Latency = fn(&LoadSummary) -> Option<f64>;
@@ -34,7 +34,7 @@ enum ThresholdMetric {
     Rate,
     /// In milliseconds.
     Latency(Latency),
-    /// The calls of the class with this index in [`CallCounts::NAMES`].
+    /// The calls of the class with this index in [`ClassCounts::NAMES`].
     Calls(usize),
     /// The same in percent.
     Share(usize),
@@ -59,7 +59,7 @@ impl FromStr for Threshold {
         let value = rest.strip_prefix('=').unwrap_or(rest);
         let number = |digits: &str| digits.parse::<f64>().ok().filter(|it| it.is_finite());
         let latency = LATENCIES.into_iter().find(|(known, _)| *known == name);
-        let class = CallCounts::NAMES.into_iter().position(|known| known == name);
+        let class = ClassCounts::NAMES.into_iter().position(|known| known == name);
         let (metric, bound) = if let Some((_, latency)) = latency {
             let in_ms = |(unit, ms): (&str, f64)| Some(number(value.strip_suffix(unit)?)? * ms);
             let bound = UNITS.into_iter().find_map(in_ms);
@@ -97,6 +97,7 @@ impl Threshold {
             is_within || (self.includes_bound && value == self.bound)
         });
         let shown = match (value, self.metric) {
+            (None, _) if endpoint.sustained_stage().is_none() => "no rate was sustained".to_owned(),
             (None, _) => "not measured".to_owned(),
             (value, ThresholdMetric::Latency(_)) => show::millis(value),
             (Some(value), ThresholdMetric::Share(_)) => format!("{} %", show::digits(value)),

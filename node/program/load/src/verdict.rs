@@ -4,7 +4,7 @@ use tollbook_base::text::shown;
 
 use crate::plan::whole;
 use crate::report::{
-    CallCounts, EndpointResults, Generator, LimitDemand, LoadReport, Shortfall, StageReport,
+    ClassCounts, EndpointResults, Generator, LimitDemand, LoadReport, Shortfall, StageReport,
 };
 use crate::show::{count, digits, millis, percent};
 
@@ -27,7 +27,7 @@ pub fn counts(endpoint: &EndpointResults) -> String {
     match total.counts {
         _ if total.calls == 0 => "no call was made".to_owned(),
         Some(counts) => {
-            let classes = counts.all().into_iter().zip(CallCounts::NAMES);
+            let classes = counts.all().into_iter().zip(ClassCounts::NAMES);
             let classes = classes.map(|(calls, class)| format!("{} {class}", count(calls)));
             format!("{calls} calls: {}", Vec::from_iter(classes).join(", "))
         }
@@ -52,7 +52,10 @@ pub fn sentence(report: &LoadReport, endpoint: &EndpointResults) -> String {
             false => format!("{rate} calls per second were not sustained"),
         };
         let served = digits(limiting.total.per_second);
-        let p99 = millis(limiting.total.p99_ms);
+        let Some(p99) = limiting.total.p99_ms else {
+            return format!("{failed}{by_generator}: {why}.");
+        };
+        let p99 = millis(Some(p99));
         return format!(
             "{failed}{by_generator}: {why}, with {served} responses per second and a p99 of {p99}."
         );
@@ -125,7 +128,7 @@ pub fn limits(report: &LoadReport, endpoint: &EndpointResults) -> Vec<String> {
         let remedy = match limit.is_per_user() && limit.max > 0 {
             _ if lasting_rate >= rate => return None,
             true => {
-                let users = (rate / rate_of_one_counter).round();
+                let users = (rate / rate_of_one_counter).round().max(counters as f64 + 1.0);
                 format!("{} need about {} users", digits(rate), count(whole(users)))
             }
             false => "more users would not help".to_owned(),
@@ -192,6 +195,18 @@ pub fn warnings(report: &LoadReport) -> Vec<String> {
              `--threads` or a dedicated machine",
             percent(busy)
         ));
+    }
+    let allows_nothing = |one: &EndpointResults| {
+        one.total
+            .counts
+            .is_some_and(|counts| counts.allowed == 0 && counts.denied + counts.asked > 0)
+    };
+    if report.endpoints.iter().any(allows_nothing) {
+        warnings.push(
+            "no call was allowed, so the figures are those of denials, which cost less; the table \
+             of rules says why"
+                .to_owned(),
+        );
     }
     let delayed =
         report.endpoints.iter().map(|one| one.delayed_denials).fold(0, u64::saturating_add);

@@ -220,7 +220,7 @@ fn bytes_before_candidate<S: Simd>(simd: S, text: &[u8], prefixes: &[[u8; 2]]) -
         let thirds = u8x32::load_array_ref(simd, thirds);
         let is_backslash = bytes.simd_eq(b'\\');
         let next_is_backslash = nexts.simd_eq(b'\\');
-        // Any character can be written like `%41` or `\u0041`, with more backslashes in nested JSON.
+        // Any character can be written as `%41` or `\u0041`, with more backslashes in nested JSON.
         let mut candidates =
             bytes.simd_eq(b'%') | (is_backslash & (next_is_backslash | nexts.simd_eq(b'u')));
         let next_is_escaped = nexts.simd_eq(b'%')

@@ -94,12 +94,12 @@ pub(crate) struct Destinations {
 
 /// The JSON types that a schema allows for a value, and for its elements. `null` is left out.
 #[derive(Default)]
-struct ArgumentTypes<'s> {
+struct DestinationTypes<'s> {
     own: BTreeSet<&'s str>,
     elements: BTreeSet<&'s str>,
 }
 
-impl<'s> ArgumentTypes<'s> {
+impl<'s> DestinationTypes<'s> {
     /// `None` if the schema does not say.
     fn of(schema: &'s Value, root: &'s Value) -> Option<Self> {
         let mut types = Self::default();
@@ -213,7 +213,7 @@ impl SendingKind {
         tool: &SplitWords,
         name: &SplitWords,
         schema: &Value,
-        types: &ArgumentTypes<'_>,
+        types: &DestinationTypes<'_>,
     ) -> DestinationCheck {
         let last = name.iter().next_back().unwrap_or_default();
         let if_string = |role| match types.are_only("string") {
@@ -294,7 +294,7 @@ impl Destinations {
         let mut candidates = BTreeSet::new();
         for (key, schema) in properties {
             let name = SplitWords::of(key);
-            let types = ArgumentTypes::of(schema, root);
+            let types = DestinationTypes::of(schema, root);
             let role = types
                 .as_ref()
                 .map_or(DestinationCheck::Opaque, |it| kind.role(&tool_name, &name, schema, it));

@@ -56,9 +56,8 @@ const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 /// uses the sample's policy and calls. Without --threshold, exits with 3 if it finds no rate.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  \
-    tollbook load capacity\n  \
-    tollbook load capacity --policy shop.json --tools tools.json --calls calls.jsonl --users 500 \
-    --report shop.html\n  \
+    tollbook load capacity --report sample.html\n  \
+    tollbook load capacity --policy shop.json --tools tools.json --calls day.jsonl --users 500\n  \
     tollbook load capacity --policy old.json --policy new.json --calls calls.jsonl --rate 2000")]
 pub(in crate::commands) struct CapacityArgs {
     /// Policy file; with a second one, both are measured and compared

@@ -142,6 +142,9 @@ pub(super) fn show_saved(asked: &Compare, output: Output) -> Result<Exit, Failur
         return show_one(&one, &asked.thresholds, Exit::Done, Vec::from_iter(file), output);
     };
     let other = read(other_path)?;
+    if one.has_two_policies() || other.has_two_policies() {
+        warn("a report has two policies, and only its second is compared");
+    }
     let comparison = compare_runs(&one, &other);
     let unlike = show::unlike(&one, &other);
     let unlike = unlike.iter().map(|what| format!("the runs used different settings: {what}"));

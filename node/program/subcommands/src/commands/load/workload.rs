@@ -122,8 +122,8 @@ impl WorkloadArgs {
     }
 }
 
-/// Reads a whole file of calls, so that a malformed one is found before the run. `observe` gets each
-/// call.
+/// Reads a whole file of calls, so that a malformed one is found before the run. `observe` gets
+/// each call.
 pub(super) fn read_calls(
     path: &Path,
     request_bytes: usize,
