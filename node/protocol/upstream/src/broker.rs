@@ -18,8 +18,8 @@ pub struct NoToken(pub String);
 
 /// Obtains and renews tokens. Each future ends within 15 s, and may be dropped at any time.
 pub trait Broker: fmt::Debug + Send + Sync {
-    /// Returns once the server can be called: its OAuth token is ready, if it uses one, and so is an
-    /// exchanged token for each of these audiences.
+    /// Returns once the server can be called: its OAuth token is ready, if it uses one, and so
+    /// is an exchanged token for each of these audiences.
     fn prepare<'a>(
         &'a self,
         caller: ProcessOwner,
