@@ -127,7 +127,9 @@ def start_with_tls(stack: ExitStack, binary: Path, work: Path) -> Gateway:
 
 async def set_up(stack: ExitStack, binary: Path, work: Path) -> list[Row]:
     work.mkdir()
-    [gateway] = start_gateways(stack, binary, work, 1, '[stdio]\nmode = "confined"')
+    # One client's denials come faster than the default limit, beyond which they are delayed.
+    settings = '[stdio]\nmode = "confined"\n[limits]\nrefusals_per_second = 1000000'
+    [gateway] = start_gateways(stack, binary, work, 1, settings)
     with_tls = start_with_tls(stack, binary, work / "tls")
     organisation = Organisation(gateway, Shape(teams=2))
     organisation.services = SizedResults(organisation.shape.claims_of)
