@@ -53,17 +53,18 @@ impl<'d> ArgumentSchemas<'d> {
         names.map(String::from).collect()
     }
 
-    pub fn types_of(&self, name: &str) -> ArgumentTypes {
+    /// `text` is the value as it was typed.
+    pub fn types_of(&self, name: &str, text: &str) -> ArgumentTypes {
         let declared = Vec::from_iter(self.properties().filter_map(|all| all.get(name)));
         if !declared.is_empty() {
-            return self.types_allowed_by(declared);
+            return self.types_allowed_by(declared, text);
         }
         let is_any_choice_open = self.top.properties(name, &mut { FIELDS_MAX }).is_none();
         match self.top.closed_names(name) {
             Some(declared) if !is_any_choice_open => ArgumentTypes::Undeclared { declared },
             Some(_) | None => {
                 let others = self.top.all.iter().filter_map(|it| it.get("additionalProperties"));
-                self.types_allowed_by(others.filter(|it| it.kind() == Kind::Object).collect())
+                self.types_allowed_by(others.filter(|it| it.kind() == Kind::Object).collect(), text)
             }
         }
     }
@@ -72,18 +73,24 @@ impl<'d> ArgumentSchemas<'d> {
         self.top.all.iter().filter_map(|schema| schema.get("properties"))
     }
 
-    fn types_allowed_by(&self, schemas: Vec<Value<'d>>) -> ArgumentTypes {
+    fn types_allowed_by(&self, schemas: Vec<Value<'d>>, text: &str) -> ArgumentTypes {
         let Some(applicable) = self.paths.applicable(schemas, &mut { FIELDS_MAX }) else {
             return ArgumentTypes::Unknown;
         };
         let mut kinds = Vec::new();
         let mut allows_fractions = false;
+        let mut lists_strings = false;
         for schema in applicable.all {
             // Listed values are more exact than `type`, which many enumerations leave out.
             let listed = schema.get("enum").into_iter().flat_map(Value::elements);
             let listed = Vec::from_iter(listed.chain(schema.get("const")));
             if !listed.is_empty() {
-                kinds.extend(listed.iter().map(|value| value.kind()));
+                // Beside a number, a list of other words must not turn the value into a string.
+                let could_be_meant = listed.iter().filter(|value| {
+                    value.raw() == text || value.as_str().is_none_or(|word| word == text)
+                });
+                kinds.extend(could_be_meant.map(|value| value.kind()));
+                lists_strings |= listed.iter().any(|value| value.kind() == Kind::String);
                 allows_fractions |= listed.iter().any(|value| value.kind() == Kind::Number);
             } else if let Some(types) = JsonTypes::declared_by(schema) {
                 let all =
@@ -92,6 +99,9 @@ impl<'d> ArgumentSchemas<'d> {
                 let mut names = schema.get("type").into_iter().flat_map(Value::strings);
                 allows_fractions |= types == JsonTypes::ANY || names.any(|name| name == "number");
             }
+        }
+        if lists_strings && kinds.iter().all(|kind| *kind == Kind::Null) {
+            kinds.push(Kind::String);
         }
         if kinds.is_empty() {
             return ArgumentTypes::Unknown;

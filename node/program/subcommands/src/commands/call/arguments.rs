@@ -71,7 +71,8 @@ impl GivenArguments {
         let schemas = schema.as_ref().and_then(|json| ArgumentSchemas::of(json.root()));
         let mut typed = BTreeMap::new();
         for (name, text) in values {
-            let types = schemas.as_ref().map_or(ArgumentTypes::Unknown, |it| it.types_of(&name));
+            let types =
+                schemas.as_ref().map_or(ArgumentTypes::Unknown, |it| it.types_of(&name, &text));
             let json = match types {
                 ArgumentTypes::Undeclared { declared } => return Err(undeclared(&name, &declared)),
                 ArgumentTypes::Unknown => serde_json::from_str(&text).ok(),
@@ -191,7 +192,10 @@ mod tests {
         let nullable =
             json!({"anyOf": [{"anyOf": [{"not": {}}, {"type": "string"}]}, {"type": "null"}]});
         let text_or_number = json!({"type": ["string", "number"]});
+        let word_or_number = json!({"oneOf": [{"enum": ["NONE", "7"]}, {"type": "number"}]});
         for (property, typed, expected) in [
+            (word_or_number.clone(), "1234567890123456789", "1234567890123456789"),
+            (word_or_number, "NONE", r#""NONE""#),
             (json!({"type": "string"}), "10115", r#""10115""#),
             (json!({"type": "string"}), r#""a b""#, r#""\"a b\"""#),
             (json!({"$ref": "#/$defs/Year"}), "2026", r#""2026""#),
