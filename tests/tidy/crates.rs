@@ -32,7 +32,7 @@ const EDGES: [(&str, &str); 37] = [
          state storage upstream",
     ),
     ("desktop", "api audit authoring base clients connect hooks terminal tokens upstream"),
-    ("evidence", "archive audit mcp policy report state"),
+    ("evidence", "archive audit policy report state"),
     ("export", "archive audit base state upstream"),
     ("gate", "audit base export hooks mcp policy raft state tokens upstream"),
     ("goregex", ""),

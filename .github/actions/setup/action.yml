@@ -10,14 +10,14 @@ runs:
     - name: Install Rust
       shell: bash
       run: |
-        rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
-        rustup default 1.95.0
+        rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt
+        rustup default 1.100.1
     - uses: actions/setup-python@v5
       with:
         python-version: "3.11"
     - uses: actions/setup-node@v4
       with:
-        node-version: 20
+        node-version: 26
     - name: Install micromamba, for tools from conda-forge
       shell: bash
       run: |

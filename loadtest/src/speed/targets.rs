@@ -37,7 +37,7 @@ pub(crate) fn run(targets: &Targets) -> Result<ExitCode, HarnessError> {
     rows.push(tools::rate(CONNECTIONS)?);
     rows.extend(replay::run()?);
 
-    table::print(&rows);
+    let _whether_met = table::print(&rows);
     Ok(ExitCode::SUCCESS)
 }
 

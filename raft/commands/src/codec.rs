@@ -6,7 +6,6 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use postcard::ser_flavors::{Flavor, Size};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -63,8 +62,7 @@ pub fn encode_batch(batch: &Batch) -> Vec<u8> {
 /// Never: plain data of known length always encodes.
 #[must_use]
 pub fn command_bytes(command: &Command) -> usize {
-    postcard::serialize_with_flavor(command, Size::default())
-        .expect("plain data of known length always encodes")
+    postcard::serialized_size(command).expect("plain data of known length always encodes")
 }
 
 /// The same bytes as `encode_batch`, in one allocation. `bytes` is the sum of the commands'
@@ -77,33 +75,6 @@ pub fn encode_batch_of(place: BatchId, commands: &[Command], bytes: usize) -> Ve
     let mut buffer = Vec::with_capacity(bytes.saturating_add(BATCH_HEAD_BYTES_MAX));
     buffer.push(VERSION);
     encode_after(buffer, &(place, commands))
-}
-
-/// The buffer that a value is encoded into.
-struct EncodedBytes(Vec<u8>);
-
-impl Flavor for EncodedBytes {
-    type Output = Vec<u8>;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        match bytes {
-            // Most lengths and numbers, for which a call to copy them would cost more.
-            [byte] => self.0.push(*byte),
-            _ => self.0.extend_from_slice(bytes),
-        }
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
-    }
 }
 
 /// Reads what `encode_batch` wrote.
@@ -125,14 +96,11 @@ pub fn encode_row_count(count: usize) -> Vec<u8> {
 }
 
 /// Encodes the next rows of a backup's state.
-///
-/// # Panics
-/// Never: plain data of known length always encodes.
 #[must_use]
 pub fn encode_rows(rows: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
     let parts = rows.iter().flat_map(|(key, value)| [key, value]);
     parts.fold(Vec::new(), |bytes, part| {
-        let mut bytes = postcard::to_extend(&part.len(), bytes).expect("a length always encodes");
+        let mut bytes = encode_after(bytes, &part.len());
         bytes.extend_from_slice(part);
         bytes
     })
@@ -159,9 +127,9 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 ///
 /// # Panics
 /// Never: plain data of known length always encodes.
-pub fn encode_after<T: Serialize>(start: Vec<u8>, value: &T) -> Vec<u8> {
-    postcard::serialize_with_flavor(value, EncodedBytes(start))
-        .expect("plain data of known length always encodes")
+pub fn encode_after<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("plain data of known length always encodes");
+    bytes
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

@@ -90,7 +90,6 @@ impl Cluster {
     ///
     /// Boxed, so that consensus is compiled in this crate and not again in each that starts a node.
     #[cfg(feature = "rocksdb")]
-    #[must_use]
     pub fn start(
         options: ClusterOptions,
         engine: Rocks,
@@ -100,7 +99,6 @@ impl Cluster {
 
     /// Starts a node on the caller's runtime, which must be a single thread: for simulations.
     /// Drive the returned future; it ends after [`Cluster::shutdown`].
-    #[must_use]
     pub fn start_on_current_runtime(
         options: ClusterOptions,
         engine: Memory,

@@ -234,7 +234,6 @@ pub fn cosigner(
 impl Cosigner {
     /// Answers a request from the peer `from`. Any input gets a response within seconds. Dropping
     /// the future does not undo the request.
-    #[must_use]
     pub fn answer(&self, from: NodeId, message: &Bytes) -> BoxFuture<'static, Bytes> {
         let asked = CosignRequest::decode(message).map(|message| {
             let (reply, replied) = oneshot::channel();

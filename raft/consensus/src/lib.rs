@@ -57,7 +57,7 @@ mod workers;
 pub use self::batch::Committing;
 pub use self::certs::{
     AUTHORITIES_LIMIT, AUTHORITY_LIFE, Authority, CERTIFICATE_LIFE, CaCertificate, CertError,
-    Fingerprint, PeerIdentity, PeerKey, ProvedKey, callback_verifier,
+    Fingerprint, PeerIdentity, PeerKey, ProvedKey, callback_verifier, crypto_provider,
 };
 pub use self::change_feed::ChangeFeed;
 pub use self::cluster::{Cluster, InlineStartResult, cluster_id};

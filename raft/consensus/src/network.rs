@@ -122,6 +122,7 @@ impl PeerNetwork {
         matched.map(|matched| matched.index)
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft chooses the type, and votes are rare")]
     async fn vote_on(
         &self,
         request: PeerRequest,

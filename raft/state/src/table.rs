@@ -96,17 +96,14 @@ impl<K: Ord + Clone, V, S: ValueSlot<V>> StateTable<K, V, S> {
         node.pairs().next().map(|(key, slot)| (key, slot.borrow()))
     }
 
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.between(Bound::Unbounded, Bound::Unbounded)
     }
 
-    #[must_use]
     pub fn keys(&self) -> impl DoubleEndedIterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
-    #[must_use]
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }

@@ -3,10 +3,7 @@
 //! fails the test.
 #![expect(
     clippy::disallowed_methods,
-    clippy::indexing_slicing,
     clippy::missing_panics_doc,
-    clippy::panic,
-    clippy::unwrap_used,
     reason = "a test that cannot set itself up must stop, and it needs no durability or node clock"
 )]
 

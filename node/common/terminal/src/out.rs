@@ -175,7 +175,7 @@ pub fn message(text: &str) {
 /// Lays out a table with aligned columns.
 pub fn table_text(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     if !heads.is_empty() {
         table.set_header(heads.iter().map(|head| head.to_uppercase()));
     }

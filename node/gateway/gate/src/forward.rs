@@ -1,5 +1,6 @@
 //! Forwards an admitted call to the upstream server, byte for byte as it was evaluated, and relays
 //! the response. The end of the response is held back until the outcome is recorded.
+#![expect(clippy::result_large_err, reason = "an early end is as large as the usual one")]
 
 mod classify;
 mod exchange;

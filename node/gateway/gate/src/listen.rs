@@ -82,7 +82,6 @@ const SHORT_BODY_BYTES: u64 = 16 << 10;
 ///
 /// Boxed, because an `async fn` is compiled in the crate that polls it. That would compile the
 /// whole pipeline again, in a crate that is optimised for size.
-#[must_use]
 pub fn run(
     gateway: Arc<Gateway>,
     listener: std::net::TcpListener,

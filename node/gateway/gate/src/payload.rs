@@ -73,7 +73,7 @@ impl PayloadCipher {
     }
 
     fn cipher(&self, path: &str, commitment: &[u8; 32]) -> Option<(LessSafeKey, Nonce)> {
-        let input: smallvec::SmallVec<[u8; 64]> =
+        let input: smallvec::SmallVec<u8, 64> =
             commitment.iter().copied().chain(path.bytes()).collect();
         let key = Zeroizing::new(keyed_hash(&self.0.key, &input));
         let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*key).ok()?);

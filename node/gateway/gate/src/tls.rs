@@ -115,7 +115,7 @@ impl Tls {
     pub fn read(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = read_certificates(certificate).map_err(TlsError::CertificateFile)?;
         let private = read_key(key).map_err(TlsError::KeyFile)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tollbook_upstream::tls::crypto_provider();
         let signer = provider.key_provider.load_private_key(private);
         let signer = signer.map_err(|_| TlsError::KeyKind(key.to_owned()))?;
         let unreadable = || TlsError::Unreadable(certificate.to_owned());

@@ -129,7 +129,6 @@ impl ServingNode {
     /// Starts the node of a directory, and returns when it serves.
     ///
     /// Boxed, as is [`ServingNode::stop`], so that a node is compiled once and not for each caller.
-    #[must_use]
     pub fn start(
         dir: Dir,
         config: Config,
@@ -225,7 +224,6 @@ impl ServingNode {
 
     /// Shuts down gracefully: stops accepting calls, lets in-flight calls finish within the drain
     /// timeout, closes the rest as `unknown`, signs a final checkpoint, and flushes.
-    #[must_use]
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_in_order())
     }

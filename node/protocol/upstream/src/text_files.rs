@@ -7,5 +7,5 @@ pub use tollbook_audit::text_files::{NotText, decode, decode_lossy, trim, withou
 pub fn one_line(body: &[u8]) -> Vec<u8> {
     let ends_line = |byte: u8| matches!(byte, b'\n' | b'\r');
     let plain = body.iter().map(|byte| if ends_line(*byte) { b' ' } else { *byte });
-    plain.chain([b'\n']).collect()
+    plain.chain(*b"\n").collect()
 }

@@ -5,6 +5,7 @@ mod dates;
 mod files;
 mod handshake;
 mod identity;
+mod provider;
 mod trust;
 
 pub use self::dates::{certificate_validity, check_dates};
@@ -12,6 +13,7 @@ pub use self::files::{TlsFileError, TlsFileFault, read_certificates, read_key};
 pub(crate) use self::handshake::is_client_certificate_alert;
 pub use self::handshake::{explain_handshake, utc};
 pub use self::identity::ClientIdentity;
+pub use self::provider::crypto_provider;
 #[cfg(test)]
 pub(crate) use self::trust::tls_config;
 pub use self::trust::{PrivateCa, ServerTrust, machine_trust, trust};

@@ -384,7 +384,7 @@ pub struct RoleAssignment {
 pub type Label = SmolStr;
 
 /// The labels of one call.
-pub type Labels = SmallVec<[Label; 2]>;
+pub type Labels = SmallVec<Label, 2>;
 
 /// The data labels and deferred rules of one call, which admission needs in addition to its
 /// [`Element`](super::Element).
@@ -393,7 +393,7 @@ pub struct AdmissionControls {
     /// The data labels of the call's response.
     pub labels: Labels,
     /// The rules that the arguments alone do not decide, in policy order.
-    pub open: SmallVec<[DeferredRule; 1]>,
+    pub open: SmallVec<DeferredRule, 1>,
     /// The call as approvers would see it; `None` if the proposer expects that no rule requires
     /// approval.
     pub exact: Option<ExactCall>,
@@ -411,7 +411,7 @@ pub struct DeferredRule {
     /// The rule could not be evaluated on these arguments.
     pub indeterminate: bool,
     /// Labels, each with the lowest counter value at which the rule matches.
-    pub seen: SmallVec<[(Label, u64); 1]>,
+    pub seen: SmallVec<(Label, u64), 1>,
     /// If the rule requires approval: the request's lifetime in seconds, and the number of
     /// approvers.
     pub ask: Option<(u32, u8)>,

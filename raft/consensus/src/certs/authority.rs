@@ -7,7 +7,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, date_time_ymd,
 };
-use rustls::crypto::ring::default_provider;
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -148,7 +147,7 @@ fn params(
         return Err(CertError::Time);
     }
     let mut serial = [0; 16];
-    default_provider()
+    super::provider::crypto_provider()
         .secure_random
         .fill(&mut serial)
         .map_err(|_| rcgen::Error::RingUnspecified)?;

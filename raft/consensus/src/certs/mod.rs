@@ -10,6 +10,7 @@ mod authority;
 mod identity;
 mod key;
 mod name;
+mod provider;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -21,6 +22,7 @@ pub use self::authority::Authority;
 pub use self::identity::PeerIdentity;
 pub use self::key::{PeerKey, ProvedKey};
 pub(crate) use self::name::{name_of, node_of};
+pub use self::provider::crypto_provider;
 pub use self::trust::{CaCertificate, Fingerprint};
 pub(crate) use self::trust::{ConnectionEnd, check, key_of};
 pub use self::verifier::callback_verifier;

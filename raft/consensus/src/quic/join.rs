@@ -9,7 +9,6 @@ use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{Connection, Endpoint};
 use rustls::CertificateError;
 use rustls::client::Resumption;
-use rustls::crypto::ring::default_provider;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -178,7 +177,7 @@ fn config(
     fingerprint: Option<Fingerprint>,
     clock: &WallClock,
 ) -> Result<quinn::ClientConfig, PeerTlsError> {
-    let provider = Arc::new(default_provider());
+    let provider = crate::certs::crypto_provider();
     let verifier = callback_verifier(&provider, move |own, others, now| {
         check_peer(fingerprint, own, others, now)
     });

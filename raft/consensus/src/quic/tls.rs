@@ -12,7 +12,6 @@ use quinn::{Connection, EndpointConfig, IdleTimeout, TransportConfig, VarInt};
 use quinn_proto::HashedConnectionIdGenerator;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::default_provider;
 use rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::time_provider::TimeProvider;
 use rustls::version::TLS13;
@@ -76,7 +75,7 @@ impl PeerTls {
         clock: &WallClock,
         joins: bool,
     ) -> Result<Self, PeerTlsError> {
-        let provider = Arc::new(default_provider());
+        let provider = crate::certs::crypto_provider();
         let mut roots = RootCertStore::empty();
         for trusted in identity.trusted() {
             roots.add(CertificateDer::from(trusted.der()))?;

@@ -109,7 +109,7 @@ fn child_commits_until_it_is_killed() {
     let boot = u64::from(std::process::id());
     runtime().block_on(async {
         let cluster = open(Path::new(&directory), boot).await;
-        for round in 0.. {
+        for round in 0..u64::MAX {
             let names: Vec<_> = (0..8).map(|n| format!("{boot}-{round}-{n}")).collect();
             let indexes =
                 futures_util::future::join_all(names.iter().map(|name| record(&cluster, name)));

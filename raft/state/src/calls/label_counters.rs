@@ -69,7 +69,7 @@ fn unpack(packed: &[u8]) -> Result<Vec<HourlyLabelCounter<'_>>, CodecError> {
 fn pack(sums: &[HourlyLabelCounter<'_>]) -> Option<(u64, Box<[u8]>)> {
     Some((
         newest(sums)?,
-        postcard::to_extend(sums, Vec::with_capacity(256)).ok()?.as_slice().into(),
+        crate::codec::encode_after(Vec::with_capacity(256), &sums).as_slice().into(),
     ))
 }
 

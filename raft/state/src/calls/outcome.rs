@@ -206,7 +206,7 @@ impl State {
     fn record_outcome(&mut self, entry: &mut Entry, ending: &OutcomeToRecord<'_>) -> CommandResult {
         let gs = self.record_counts.next_gs(entry, &ending.grant);
         let mut finds = Vec::new();
-        let mut seen = SmallVec::<[_; 2]>::new();
+        let mut seen = SmallVec::<_, 2>::new();
         if let Some(of) = ending.inspected {
             if !planted::is(Bug::DropSeenBytes) {
                 self.add_seen(entry, &ending.grant, &of.labels, of.text_bytes);

@@ -37,7 +37,7 @@ pub struct StoredStack<'s> {
     /// The namespace of the team of the grant's own policy.
     pub namespace: Option<&'s str>,
     /// Ordered by name.
-    pub guardrails: SmallVec<[&'s Policy; 2]>,
+    pub guardrails: SmallVec<&'s Policy, 2>,
 }
 
 impl<'s> StoredStack<'s> {
@@ -117,8 +117,8 @@ impl State {
 
     /// The guardrails that apply to a server, ordered by name.
     #[must_use]
-    pub fn guardrails_on(&self, server: ServerId) -> SmallVec<[&Policy; 2]> {
-        let mut found = SmallVec::<[&Policy; 2]>::new();
+    pub fn guardrails_on(&self, server: ServerId) -> SmallVec<&Policy, 2> {
+        let mut found = SmallVec::<&Policy, 2>::new();
         if self.teams.guardrails.is_empty() {
             return found;
         }

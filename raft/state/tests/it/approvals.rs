@@ -1,7 +1,5 @@
 //! Which changes void an approval, and how long an approval can be used.
 
-use smallvec::smallvec;
-
 use tollbook_state::command::{
     APPROVAL_TERMS, AdmissionControls, Command, ContinuationDigests, DeferredRule, ExactCall,
     Handle, Intent, IntentField, IntentFrom, Micros, OutcomeField, PAYLOADS, RELEASE_1_1,
@@ -53,12 +51,13 @@ impl World {
     /// Call `id` under a rule whose approval requests last `hours`.
     fn asking(&self, id: u8, arguments: u8, hours: u32) -> (IntentFrom, Vec<AdmissionControls>) {
         let controls = AdmissionControls {
-            open: smallvec![DeferredRule {
+            open: [DeferredRule {
                 rule: 0,
                 indeterminate: false,
-                seen: smallvec![],
+                seen: [].into(),
                 ask: Some((hours * 3600, 1)),
-            }],
+            }]
+            .into(),
             exact: Some(ExactCall::Sealed { digest: [arguments; 32], parts: Vec::new() }),
             ..AdmissionControls::default()
         };

@@ -1,8 +1,6 @@
 //! Known values and owner confirmation: the races that scenarios do not reach, erasure, and the
 //! stored bytes.
 
-use smallvec::smallvec;
-
 use tollbook_state::command::{
     AdmissionControls, CallReview, Command, DeferredRule, ExactCall, HolderKey, IntentField,
     KNOWN_VALUES, KnownCommand, Micros, OwnerProof, PolicyDigest, RELEASE_1_1, RuleOptions,
@@ -75,12 +73,13 @@ fn using(id: u8, holder: Option<SetHolder>) -> Command {
 
 fn asking(id: u8, owner: Option<OwnerProof>) -> Command {
     let controls = AdmissionControls {
-        open: smallvec![DeferredRule {
+        open: [DeferredRule {
             rule: 0,
             indeterminate: false,
-            seen: smallvec![],
-            ask: Some((3600, 1))
-        }],
+            seen: [].into(),
+            ask: Some((3600, 1)),
+        }]
+        .into(),
         exact: Some(ExactCall::Sealed { digest: [1; 32], parts: Vec::new() }),
         ..AdmissionControls::default()
     };

@@ -1,7 +1,5 @@
 //! A change voids the approval requests that depend on it, and no others.
 
-use smallvec::smallvec;
-
 use tollbook_state::ApprovalStatus;
 use tollbook_state::command::{
     AdmissionControls, AppliedStack, Command, CredentialPut, DeferredRule, Element, ExactCall,
@@ -23,9 +21,9 @@ const OTHER: GrantId = GrantId(*b"ofBen0000001");
 /// A rule that asks for approval, which is valid for a day.
 pub(crate) fn asking(arguments: u8, parts: Vec<Vec<u8>>) -> AdmissionControls {
     let rule =
-        DeferredRule { rule: 0, indeterminate: false, seen: smallvec![], ask: Some((86_400, 1)) };
+        DeferredRule { rule: 0, indeterminate: false, seen: [].into(), ask: Some((86_400, 1)) };
     let exact = Some(ExactCall::Sealed { digest: [arguments; 32], parts });
-    AdmissionControls { open: smallvec![rule], exact, ..AdmissionControls::default() }
+    AdmissionControls { open: [rule].into(), exact, ..AdmissionControls::default() }
 }
 
 pub(crate) fn policy(name: &str, digest: u8) -> Command {

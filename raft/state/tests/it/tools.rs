@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use smallvec::smallvec;
-
 use tollbook_state::command::{
     Account, AdmissionControls, Cause, Command, DeferredRule, Definition, Element, ExactCall,
     FilteringExtent, Handle, InspectionSummary, Inventory, Listing, Micros, OnChange, Outcome,
@@ -50,17 +48,18 @@ pub(crate) fn one(id: u8, controls: AdmissionControls) -> Command {
 }
 
 pub(crate) fn labelled() -> AdmissionControls {
-    AdmissionControls { labels: smallvec!["public".into()], ..AdmissionControls::default() }
+    AdmissionControls { labels: ["public".into()].into(), ..AdmissionControls::default() }
 }
 
 fn after_reading(ask: Option<(u32, u8)>, digest: Option<u8>) -> AdmissionControls {
     AdmissionControls {
-        open: smallvec![DeferredRule {
+        open: [DeferredRule {
             rule: 0,
             indeterminate: false,
-            seen: smallvec![("public".into(), 1)],
+            seen: [("public".into(), 1)].into(),
             ask,
-        }],
+        }]
+        .into(),
         exact: digest.map(|byte| ExactCall::Sealed { digest: [byte; 32], parts: Vec::new() }),
         ..AdmissionControls::default()
     }
@@ -282,13 +281,13 @@ fn a_grant_has_at_most_32_pending_requests_and_they_expire() {
 fn labels_and_open_rules_keep_their_bytes() {
     let long = "a-label-of-thirty-two-characters";
     let controls = AdmissionControls {
-        labels: smallvec!["a".into(), "b".into(), long.into()],
+        labels: ["a".into(), "b".into(), long.into()].into(),
         ..after_reading(Some((60, 2)), None)
     };
     let labels = [b"\x03\x01a\x01b\x20", long.as_bytes()].concat();
     let open = b"\x01\x00\x00\x01\x06public\x01\x01\x3c\x02";
     let bytes = [&labels[..], open, b"\x00\x00"].concat();
-    assert_eq!(postcard::to_allocvec(&controls).unwrap(), bytes);
+    assert_eq!(postcard::to_vec(&controls).unwrap(), bytes);
     assert_eq!(postcard::from_bytes(&bytes), Ok(controls));
 }
 

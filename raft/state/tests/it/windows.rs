@@ -1,7 +1,7 @@
 //! Calendar windows, checked against naive day counting and against a calendar library.
 
 use jiff::tz::TimeZone;
-use jiff::{RoundMode, Timestamp, ToSpan, Unit, Zoned, ZonedRound};
+use jiff::{RoundMode, Timestamp, ToSpan, Unit, ZonedDateTime, ZonedDateTimeRound};
 use proptest::prelude::{Just, Strategy, prop_oneof, proptest};
 
 use tollbook_state::command::{Micros, Window};
@@ -53,10 +53,11 @@ fn windows() -> impl Strategy<Value = Window> {
     prop_oneof![Just(Window::Minute), Just(Window::Hour), Just(Window::Day), Just(Window::Month),]
 }
 
-fn by_library(window: Window, t: u64) -> (Zoned, Zoned) {
+fn by_library(window: Window, t: u64) -> (ZonedDateTime, ZonedDateTime) {
     let at =
-        Timestamp::from_microsecond(i64::try_from(t).unwrap()).unwrap().to_zoned(TimeZone::UTC);
-    let floor = |unit| at.round(ZonedRound::new().smallest(unit).mode(RoundMode::Floor)).unwrap();
+        Timestamp::from_microsecond(i64::try_from(t).unwrap()).unwrap().to_zoned_datetime(TimeZone::UTC);
+    let floor =
+        |unit| at.round(ZonedDateTimeRound::new().smallest(unit).mode(RoundMode::Floor)).unwrap();
     let (start, length) = match window {
         Window::Minute => (floor(Unit::Minute), 1.minute()),
         Window::Hour => (floor(Unit::Hour), 1.hour()),
@@ -71,7 +72,7 @@ proptest! {
     #[test]
     fn windows_are_those_of_a_calendar_library(window in windows(), t in 0..=TIME_US_MAX) {
         let (start, end) = by_library(window, t);
-        let micros = |at: &Zoned| u64::try_from(at.timestamp().as_microsecond()).unwrap();
+        let micros = |at: &ZonedDateTime| u64::try_from(at.timestamp().as_microsecond()).unwrap();
         let ours = span(window, Micros(t));
         assert_eq!((ours.start.0, ours.end.0), (micros(&start), micros(&end)));
     }

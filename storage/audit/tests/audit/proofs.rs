@@ -114,7 +114,7 @@ fn consistency_proofs_of_small_trees_match_the_definition() {
                 spoilt[at][0] ^= 1;
                 assert!(!is_consistent(begun, after, &spoilt), "{old} to {new}, hash {at}");
             }
-            let mut more = hashes.clone();
+            let mut more = hashes;
             more.push([0; 32]);
             assert!(!is_consistent(begun, after, &more));
         }

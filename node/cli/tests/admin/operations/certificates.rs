@@ -98,7 +98,7 @@ impl Issued {
 
     /// Presents this certificate. With a CA, it admits only that CA's clients.
     pub(crate) fn server_config(&self, ca: Option<&Ca>) -> Arc<ServerConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tollbook_upstream::tls::crypto_provider();
         let verifier = ca.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
             let roots = PrivateCa::parse(ca.pem().as_bytes()).unwrap().roots();
             WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))

@@ -21,7 +21,7 @@ const CALL: &str = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"n
 
 /// The response to a call with this certificate and these headers, or the TLS error.
 fn call(node: &PackagedNode, ca: &Ca, identity: Option<&str>, headers: &str) -> String {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tollbook_upstream::tls::crypto_provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

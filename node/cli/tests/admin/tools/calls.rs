@@ -134,9 +134,9 @@ fn every_node_gives_an_auditor_payloads_that_open_their_commitments() {
     let (agent, (token, _)) = (bank(&fixture), fixture.user("ida", "auditor"));
     agent.call("look", &json!({"iban": IBAN}));
     let commitments = fixture.last("intent")["commitments"].to_string();
-    for node in 0..3 {
+    for node in &fixture.nodes {
         let ask = |route: &str, body: &str| {
-            let url = fixture.nodes[node].address("admin") + "/api/v1/audit/" + route;
+            let url = node.address("admin") + "/api/v1/audit/" + route;
             let headers =
                 format!("Authorization: Bearer {token}\r\nContent-Type: application/json\r\n");
             let whole = io::read_to_string(http::begin("POST", &url, &headers, body)).unwrap();

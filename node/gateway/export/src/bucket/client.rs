@@ -251,7 +251,7 @@ fn new_agent(cas: &[CertificateDer<'static>], proxy: Option<Proxy>) -> ureq::Age
     let cas = cas.iter().map(|ca| Certificate::from_der(ca).to_owned());
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::Specific(Arc::new(cas.collect())))
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        .unversioned_rustls_crypto_provider(tollbook_upstream::tls::crypto_provider());
     let config = ureq::Agent::config_builder()
         .tls_config(tls.build())
         .proxy(proxy)

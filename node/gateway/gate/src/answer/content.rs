@@ -84,8 +84,8 @@ impl ReplyContent {
     }
 
     /// The pieces to write, last first. None is empty.
-    pub(crate) fn into_pieces(self) -> SmallVec<[Bytes; 1]> {
-        let mut pieces = SmallVec::<[Bytes; 1]>::new();
+    pub(crate) fn into_pieces(self) -> SmallVec<Bytes, 1> {
+        let mut pieces = SmallVec::<Bytes, 1>::new();
         match &self.insertion {
             Some(insertion) if self.bytes.len() >= PIECEWISE_BYTES_MIN => pieces.extend([
                 self.bytes.slice(insertion.at..),

@@ -280,7 +280,7 @@ impl Pending {
 #[derive(Debug)]
 pub(crate) struct AnswerBody {
     /// Last first.
-    pieces: SmallVec<[Bytes; 1]>,
+    pieces: SmallVec<Bytes, 1>,
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// Keep-alive comments, for an event stream.
     signs: Option<KeepAliveTimer>,

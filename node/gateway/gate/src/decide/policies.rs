@@ -49,7 +49,7 @@ type UncompiledPolicy = (PolicyDigest, String);
 pub(crate) struct BatchDecision {
     pub(crate) rulings: Vec<CallDecision>,
     /// The response inspector of each call. Calls beyond the end of this list have none.
-    pub(crate) inspectors: SmallVec<[Option<Arc<Inspector>>; 1]>,
+    pub(crate) inspectors: SmallVec<Option<Arc<Inspector>>, 1>,
     /// Empty unless the policy has a shadow.
     pub(crate) shadows: Vec<ShadowRuling>,
     /// The rules of `auto_lock` that these calls may set off.

@@ -54,7 +54,7 @@ impl BodyMemory {
                 || budget.held.is_within_share((self.user, self.taken), free);
             is_allowed.then_some(left)
         };
-        let has_room = budget.free.fetch_update(order, order, take).is_ok();
+        let has_room = budget.free.try_update(order, order, take).is_ok();
         if has_room {
             self.taken += more;
             self.share = Some(budget.held.count(self.user, self.taken));

@@ -41,7 +41,8 @@ impl Started {
         child.stdin.as_ref()?.write_all(input.as_bytes()).unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.as_mut()?).read_line(&mut line).unwrap();
-        Some(Self(child)).filter(|_| line == "ready\n")
+        let started = Self(child);
+        (line == "ready\n").then_some(started)
     }
 
     fn package(&self, command: &[&str]) -> Package {

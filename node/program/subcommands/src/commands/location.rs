@@ -155,7 +155,7 @@ fn base_of(dir: &Dir) -> Result<(Url, NodeTrust), Failure> {
 
 /// Accepts exactly these DER certificates, whatever their names and dates.
 fn pinned_to(known: Vec<Vec<u8>>) -> io::Result<Arc<ClientConfig>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tollbook_upstream::tls::crypto_provider();
     let verifier = callback_verifier(&provider, move |shown, _, _| {
         if known.iter().any(|der| **der == **shown) {
             Ok(())

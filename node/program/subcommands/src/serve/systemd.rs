@@ -1,13 +1,11 @@
 //! Reports the node's status to systemd. Does nothing without systemd.
 
-use std::time::Duration;
-
 use sd_notify::NotifyState;
 
 use tollbook_daemon::node::Node;
 
 fn notify(states: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(false, states) {
+    if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "systemd was not notified; check `NotifyAccess=` in the unit");
     }
 }
@@ -27,13 +25,12 @@ pub(super) fn stopping() {
 
 /// Feeds the watchdog for as long as the node makes progress. Never returns.
 pub(super) async fn feed_watchdog(node: &Node) {
-    let mut micros = 0;
-    if !sd_notify::watchdog_enabled(false, &mut micros) {
+    let Some(timeout) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;
-    }
+    };
     loop {
         node.make_progress().await;
         notify(&[NotifyState::Watchdog]);
-        tokio::time::sleep(Duration::from_micros(micros / 4)).await;
+        tokio::time::sleep(timeout / 4).await;
     }
 }

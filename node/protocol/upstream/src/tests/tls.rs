@@ -15,7 +15,7 @@ const LEAF: &[u8] = include_bytes!("certificates/localhost.crt.der");
 const KEY: &[u8] = include_bytes!("certificates/localhost.key.der");
 
 fn acceptor() -> TlsAcceptor {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::crypto_provider();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(KEY));
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -35,7 +35,7 @@ impl ClientIdentity {
     fn of(chain: &str, key: &[u8]) -> Result<Self, TlsFileFault> {
         let certificates = files::certificates(chain)?;
         let key = files::private_key(key)?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = super::provider::crypto_provider();
         let certified = CertifiedKey::from_der(certificates, key, &provider);
         Ok(Self {
             digest: blake3::hash(chain.as_bytes()),

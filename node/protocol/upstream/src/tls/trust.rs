@@ -86,7 +86,7 @@ impl ServerTrust {
 }
 
 pub(crate) fn tls_config(roots: impl Into<Arc<RootCertStore>>) -> Arc<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = super::provider::crypto_provider();
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("ring supports its own default versions")

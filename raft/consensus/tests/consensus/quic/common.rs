@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{Connection, Endpoint};
-use rustls::crypto::ring::default_provider;
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
@@ -236,7 +235,7 @@ impl RawDialer {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from(authority.certificate().der());
         roots.add(root).unwrap();
-        let provider = Arc::new(default_provider());
+        let provider = tollbook_raft::crypto_provider();
         let config = ClientConfig::builder_with_details(provider, Arc::new(Time::new()))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()

@@ -82,7 +82,7 @@ pub(super) fn total(packed: &[u8], label: &str, now: u64) -> u64 {
 /// Adds to this hour's amount of each label. Returns `None` and changes nothing if bytes would have
 /// to move: a label or an hour is new, a varint grows longer, or a counter has expired.
 pub(super) fn add(packed: &mut [u8], labels: &[Label], now: u64, bytes: u64) -> Option<()> {
-    let mut raised = SmallVec::<[_; 2]>::new();
+    let mut raised = SmallVec::<_, 2>::new();
     for sum in sums(packed, now) {
         if sum.total == 0 {
             return None;

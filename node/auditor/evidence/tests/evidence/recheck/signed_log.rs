@@ -363,7 +363,7 @@ impl SignedLog {
         let index = self.head.size() + self.pending.len() as u64;
         let opening = Openings::new(&[9; 32], call).of("reply");
         let commitment = hex(&commit(&opening, result.as_bytes()));
-        let result = Some(result).filter(|_| !self.is_erased);
+        let result = (!self.is_erased).then_some(result);
         let line = json!({
             "index": index, "call": call, "path": "reply", "value": result,
             "opening": result.map(|_| hex(&opening)),
