@@ -19,7 +19,7 @@ from tollbook_kit import Node, Process, free_port, secret_file, start_cluster
 
 HERE = Path(__file__).resolve().parent
 PEERS, TOLLBOOK = (Path(name).resolve() for name in sys.argv[1:])
-NODE = str(PEERS / "node_modules/node-linux-x64/bin/node")
+NODE = "node"
 SUITE = [NODE, str(PEERS / "node_modules/@modelcontextprotocol/conformance/dist/index.js")]
 CLIENT = [NODE, str(PEERS / "signing_client.mjs")]
 TEXT = "This is a simple text response for testing."
