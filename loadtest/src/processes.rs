@@ -214,6 +214,8 @@ impl Gateway {
             format!("--for={}ms", time.as_millis()),
         ];
         let mut words = vec!["load", "run", &self.endpoint, "--output=json"];
+        // A rate that is not sustained is a figure, and no error.
+        words.extend(["--threshold=failed<=0", "--threshold=rejected<=0"]);
         words.extend(options.iter().map(String::as_str));
         words.extend(flags);
         let denied = self.target(&self.token, DENIED_TOOL);

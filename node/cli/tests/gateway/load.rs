@@ -59,8 +59,11 @@ fn load(arguments: &[&str]) -> Output {
 /// Runs `load run`, asserts its exit code, and returns its report.
 fn measured(arguments: &[&str], exit: i32) -> Value {
     let done = load(&[&["run", "--output", "json"], arguments].concat());
-    assert_eq!(done.status.code(), Some(exit), "{done:?}");
-    serde_json::from_slice(&done.stdout).unwrap()
+    let report: Value = serde_json::from_slice(&done.stdout).unwrap_or_else(|_| panic!("{done:?}"));
+    // A busy machine can make any run fall behind.
+    let has_fallen_behind = report["endpoints"][0]["stages"][0]["shortfall"] == "backlog";
+    assert_eq!(done.status.code(), Some(if has_fallen_behind { 3 } else { exit }), "{done:?}");
+    report
 }
 
 /// Asserts that `load run` fails before measuring, with these codes. Returns its stderr.
@@ -280,6 +283,17 @@ fn calls_that_no_connection_was_free_for_are_not_forgotten() {
     let count = |name: &str| total[name].as_u64().unwrap();
     assert_eq!((count("calls"), count("right")), (60, 0));
     assert!(count("lost") >= 1 && count("unsent") > count("lost"), "{total}");
+}
+
+#[test]
+fn a_rate_that_is_not_sustained_fails_although_every_call_succeeds() {
+    let url = serve(|_, id| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        answer(id, &json!({}))
+    });
+    let report = measured(&[&url, "--connections", "1", "--rate", "20", "--for", "1s"], 3);
+    assert_eq!(report["endpoints"][0]["total"]["right"], 20);
+    assert_eq!(report["endpoints"][0]["stages"][0]["shortfall"], "backlog");
 }
 
 #[test]

@@ -296,12 +296,13 @@ impl LoadReport {
     }
 
     /// Whether the run has found what it looked for: a sustained rate in a search, and otherwise
-    /// only successful calls. A stated p99 must be met at some rate.
+    /// only successful calls. Some rate must be sustained, unless a ramp looks for the limit.
     pub fn is_good(&self) -> bool {
         self.endpoints.iter().all(|one| {
             let has_succeeded = one.total.right > 0 && one.total.right == one.total.calls;
-            let meets_p99 = self.setup.p99_max_ms.is_none() || one.sustained_stage().is_some();
-            meets_p99 && (has_succeeded || self.is_search())
+            let may_fall_behind = self.setup.pace == "ramp" && self.setup.p99_max_ms.is_none();
+            let keeps_up = may_fall_behind || one.sustained_stage().is_some();
+            keeps_up && (has_succeeded || self.is_search())
         })
     }
 

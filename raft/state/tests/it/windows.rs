@@ -54,8 +54,9 @@ fn windows() -> impl Strategy<Value = Window> {
 }
 
 fn by_library(window: Window, t: u64) -> (ZonedDateTime, ZonedDateTime) {
-    let at =
-        Timestamp::from_microsecond(i64::try_from(t).unwrap()).unwrap().to_zoned_datetime(TimeZone::UTC);
+    let at = Timestamp::from_microsecond(i64::try_from(t).unwrap())
+        .unwrap()
+        .to_zoned_datetime(TimeZone::UTC);
     let floor =
         |unit| at.round(ZonedDateTimeRound::new().smallest(unit).mode(RoundMode::Floor)).unwrap();
     let (start, length) = match window {
