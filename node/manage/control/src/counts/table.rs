@@ -85,7 +85,7 @@ pub struct CallSum {
     /// The index of the newest call's intent record, and the cause of its outcome.
     pub index: u64,
     pub cause: Option<String>,
-    /// A histogram of durations in microseconds, each rounded down by at most a fifth.
+    /// A histogram of durations in microseconds, each rounded by [`rounded`].
     durations: BTreeMap<u64, u64>,
 }
 
@@ -109,6 +109,13 @@ impl CallSum {
             (left == 0).then_some(*duration)
         })
     }
+}
+
+/// The middle of a duration's bucket, which is within 1.6 % of it.
+fn rounded(duration: u64) -> u64 {
+    const KEPT_BITS: u32 = 5;
+    let lost_bits = duration.max(1 << KEPT_BITS).ilog2() - KEPT_BITS;
+    (duration >> lost_bits << lost_bits) + (1 << lost_bits) / 2
 }
 
 /// The rows of one minute or hour, ordered by key.
@@ -164,8 +171,7 @@ impl CountTable {
             durations: BTreeMap::new(),
         });
         if let Some(duration) = duration_us {
-            let lost_bits = duration.max(4).ilog2() - 2;
-            *row.durations.entry(duration >> lost_bits << lost_bits).or_default() += 1;
+            *row.durations.entry(rounded(duration)).or_default() += 1;
         }
     }
 
@@ -230,6 +236,13 @@ mod tests {
     }
 
     #[test]
+    fn a_duration_is_rounded_by_less_than_two_percent() {
+        for duration in (0..100_000).chain([1_001_000, 1_012_000, u64::MAX]) {
+            assert!(rounded(duration).abs_diff(duration) <= duration / 60, "{duration}");
+        }
+    }
+
+    #[test]
     fn no_call_is_lost_among_many_names_or_when_minutes_become_hours() {
         let mut table = CountTable::default();
         (1..=10_000).for_each(|name| add(&mut table, MINUTE_US * (1 + name / 5_000), name));
@@ -238,7 +251,7 @@ mod tests {
         table.rows(0).for_each(|(.., sum)| all.add(sum));
         assert_eq!(
             (all.count, all.percentile(50), all.percentile(99)),
-            (10_001, Some(4096), Some(8192))
+            (10_001, Some(5056), Some(9856))
         );
         assert_eq!(table.minutes.len(), 1);
         assert!(table.hours[&0].len() <= 2 * SPAN_ROWS + 1);
