@@ -27,7 +27,7 @@ mod unknown;
 pub use self::argument::ArgumentFilter;
 pub use self::blocks::{CallLog, remove_pruned_summaries};
 pub use self::error::CallsError;
-pub use self::query::{CallFilter, CallQuery, DECISIONS, OUTCOMES};
+pub use self::query::{CallFilter, CallQuery, DECISIONS, OUTCOMES, has_decision};
 pub use self::row::{
     CallApproval, CallLine, CallPolicy, CallRow, ExportedClaims, NOT_CAPTURED, PayloadLine,
     PayloadSource, STORED, SearchEnd, UnknownValue, why_unavailable,

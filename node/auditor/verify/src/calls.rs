@@ -36,7 +36,7 @@ pub struct CallListArgs {
     /// Tool name, or a method such as `resources/read`
     #[arg(long, value_name = "TOOL")]
     tool: Option<String>,
-    /// Policy decision
+    /// Policy decision; `deny` is `ask` and `deny_only` together
     #[arg(long, value_parser = PossibleValuesParser::new(DECISIONS))]
     decision: Option<String>,
     /// How an allowed call ended; `open` if it has no outcome yet

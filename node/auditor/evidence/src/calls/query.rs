@@ -14,8 +14,9 @@ use super::id;
 use super::row::CallRow;
 use super::summary::SummaryColumn;
 
-/// The values of [`CallFilter::decision`]. `ask` selects the denials that were sent for approval.
-pub const DECISIONS: [&str; 3] = ["allow", "deny", "ask"];
+/// The values of [`CallFilter::decision`]. `ask` selects the denials that were sent for approval,
+/// `deny_only` the others, and `deny` both.
+pub const DECISIONS: [&str; 4] = ["allow", "deny", "ask", "deny_only"];
 /// The values of [`CallFilter::outcome`]: an outcome's status, `not_reported` for a hook call
 /// without a result, or `open` if there is no outcome yet.
 pub const OUTCOMES: [&str; 11] = [
@@ -56,7 +57,7 @@ pub struct CallFilter {
     pub visible_servers: Option<Vec<String>>,
     /// A tool, or the method of a call without one.
     pub tool: Option<String>,
-    /// `allow` or `deny`.
+    /// `allow`, `ask` (sent for approval), `deny_only` (any other denial) or `deny` (both).
     pub decision: Option<String>,
     /// An outcome's status, `not_reported` or `open`.
     pub outcome: Option<String>,
@@ -176,6 +177,19 @@ impl CallQuery {
     }
 }
 
+/// Whether one of the [`DECISIONS`] selects a call. A call that was sent for approval is recorded
+/// as denied.
+#[must_use]
+pub fn has_decision(wanted: &str, is_denied: bool, is_asked: bool) -> bool {
+    match wanted {
+        "allow" => !is_denied,
+        "deny" => is_denied,
+        "ask" => is_asked,
+        "deny_only" => is_denied && !is_asked,
+        _ => false,
+    }
+}
+
 /// Matches a call if any of the columns has one of the hashes listed for it. Hashes are sorted.
 pub(super) type ColumnTest = Vec<(SummaryColumn, Vec<u16>)>;
 
@@ -216,7 +230,9 @@ impl CallFilter {
             Conversation, Decision, Grant, GrantId, Outcome, Rule, Server, ServerId, Tool,
         };
         let owned = self.selected_user.as_ref().map(|user| Vec::from_iter(user.grants.clone()));
-        let decision = self.decision.as_ref().map(|it| it.replace("ask", "deny"));
+        let recorded =
+            |wanted: &String| if wanted == "allow" { "allow" } else { "deny" }.to_owned();
+        let decision = self.decision.as_ref().map(recorded);
         let outcomes = self.outcomes_of_execution();
         let all: [(&[SummaryColumn], &[String]); 8] = [
             (&[Grant, GrantId], &self.grants),
@@ -258,6 +274,8 @@ impl CallFilter {
         };
         let is_server = |wanted: &String| *wanted == row.server || *wanted == row.server_id;
         let is_user = |user: &SelectedUser| user.grants.contains(&row.grant_id);
+        let is_asked = row.shown_decision() == "ask";
+        let is_decision = |wanted: &String| has_decision(wanted, row.decision == "deny", is_asked);
         self.times().contains(&row.t)
             && self.indexes().contains(&row.index)
             && (self.grants.is_empty() || self.grants.iter().any(is_grant))
@@ -265,8 +283,7 @@ impl CallFilter {
             && self.server.as_ref().is_none_or(is_server)
             && self.visible_servers.as_ref().is_none_or(|ids| ids.contains(&row.server_id))
             && (self.tool.as_deref()).is_none_or(|tool| tool == row.tool_or_method())
-            && (self.decision.as_ref())
-                .is_none_or(|it| *it == row.decision || it == row.shown_decision())
+            && self.decision.as_ref().is_none_or(is_decision)
             && (self.rule.is_none() || self.rule == row.rule)
             && (self.conversation.is_none() || self.conversation == row.conversation)
             && (self.subject.is_none() || self.subject == row.subject)

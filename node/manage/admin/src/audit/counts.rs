@@ -18,6 +18,7 @@ use tollbook_api::{CallCounts, CountRow, LiveCall, LiveCalls};
 use tollbook_audit::Head;
 use tollbook_control::counts::Counts;
 use tollbook_control::counts::table::{CallSum, CountKey, MINUTE_US};
+use tollbook_evidence::calls::{DECISIONS, has_decision};
 use tollbook_state::State as ClusterState;
 use tollbook_state::command::{GrantId, UserId};
 
@@ -41,12 +42,29 @@ pub(crate) struct CountsParams {
     step: Option<String>,
     /// Only this many rows, with the most calls. There are never more than 2,000.
     limit: Option<usize>,
+    /// As in a search for calls.
+    decision: Option<String>,
+    /// A grant's name, which also selects its further servers.
     grant: Option<String>,
     server: Option<String>,
     tool: Option<String>,
     rule: Option<String>,
     outcome: Option<String>,
     execution: Option<String>,
+}
+
+impl CountsParams {
+    fn selects(&self, key: &CountKey, execution: &str) -> bool {
+        let is = |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|it| it == name);
+        let is_decision = |wanted| has_decision(wanted, key.outcome == "denied", key.is_asked);
+        self.decision.as_deref().is_none_or(is_decision)
+            && self.grant.as_ref().is_none_or(|it| tollbook_audit::is_of_grant(&key.grant, it))
+            && is(&self.server, &key.server)
+            && is(&self.tool, &key.tool)
+            && is(&self.rule, &key.rule)
+            && is(&self.outcome, &key.outcome)
+            && is(&self.execution, execution)
+    }
 }
 
 pub(crate) async fn counts(
@@ -64,6 +82,10 @@ pub(crate) async fn counts(
                 NAMES.join(",")
             ),
         });
+    }
+    if asked.decision.as_deref().is_some_and(|wanted| !DECISIONS.contains(&wanted)) {
+        let reason = format!("`decision` must be one of {}", DECISIONS.join(", "));
+        return Err(AdminApiError::Query { reason });
     }
     let size = context.replica.read(|state| state.head().map_or(0, Head::size));
     let now = respond::now(&context).0;
@@ -149,8 +171,6 @@ fn grouped<'c>(
     step: Option<u64>,
 ) -> (Vec<CountRow>, u64) {
     let by = NAMES.map(|name| asked.by.split(',').any(|one| one == name));
-    let wanted =
-        [&asked.grant, &asked.server, &asked.tool, &asked.rule, &asked.outcome, &asked.execution];
     let owners =
         asked.by.contains("user").then(|| GrantOwners { state, by_label: OnceCell::new() });
     let mut groups = BTreeMap::<_, CallSum>::new();
@@ -160,11 +180,7 @@ fn grouped<'c>(
         let mut names =
             [&*key.grant, &key.server, &key.tool, &key.rule, &key.outcome, execution, user]
                 .map(Some);
-        if wanted
-            .iter()
-            .zip(names)
-            .all(|(wanted, name)| wanted.is_none() || wanted.as_deref() == name)
-        {
+        if asked.selects(key, execution) {
             for (name, is_grouped) in names.iter_mut().zip(by) {
                 if !is_grouped {
                     *name = None;
