@@ -19,7 +19,7 @@ pub struct Credential {
     pub set: String,
     /// Who set it: the public ID of an admin token.
     pub actor: String,
-    /// Only after a removal: the servers, destinations and SSO rules that still refer to it.
+    /// The servers, destinations and SSO rules that refer to it. Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_by: Vec<String>,
 }

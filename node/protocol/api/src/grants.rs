@@ -157,6 +157,9 @@ pub struct GrantTurn {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GrantTime {
+    /// Refuse a time before the present expiry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_later: bool,
     /// A duration from now, such as `90d`, or an RFC 3339 time. The default is 90 days.
     #[serde(default)]
     pub expires: Option<String>,

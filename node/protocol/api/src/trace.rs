@@ -13,8 +13,8 @@ pub struct TraceRequest {
     pub tool: String,
     /// The arguments, as JSON text.
     pub arguments: String,
-    /// Also evaluate this server's guardrails. Without it, those on all servers and on the policy's
-    /// team are evaluated.
+    /// Also evaluate this server's guardrails and quarantine. Without it, the guardrails on all
+    /// servers and on the policy's team are evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
 }
@@ -22,7 +22,7 @@ pub struct TraceRequest {
 /// How a policy decides a call, if all counters are at zero and all sets are empty.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct CallTrace {
-    /// `allow`, `deny` or `ask`.
+    /// `allow`, `deny`, `ask`, or `unknown` if the caller, the time or an external check decides.
     pub decision: &'static str,
     /// The rule behind a decision other than `allow`.
     pub rule: Option<String>,

@@ -77,7 +77,8 @@ pub(crate) async fn show(
     Path(name): Path<String>,
     QueryParams(of): QueryParams<OwnerFilter>,
 ) -> Result<Response, AdminApiError> {
-    let credential = find(&context, &name, &of)?;
+    let mut credential = find(&context, &name, &of)?;
+    credential.used_by = used_by(&context, &of.reference(&name));
     respond::object(StatusCode::OK, &credential, Some(credential.version))
 }
 

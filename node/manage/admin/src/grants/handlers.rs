@@ -318,6 +318,11 @@ pub(crate) async fn extend(
 ) -> Result<Response, AdminApiError> {
     let (grant, held_to) = change.target(with_token).await?;
     let expires = checks::expires(time.expires.as_deref(), respond::now(&change.context))?;
+    if time.only_later
+        && let Some(present) = grant.expires.filter(|present| expires < *present)
+    {
+        return Err(AdminApiError::GrantShortened { until: times::time(present) });
+    }
     let put = operations::update(&change.actor.0, &grant, |put| put.expires = Some(expires));
     let revision = change.commit("extend grant", &put, unknown, held_to).await?;
     change.context.probe.wait_until_applied().await;

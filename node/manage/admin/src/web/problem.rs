@@ -102,6 +102,8 @@ pub(crate) enum AdminApiError {
          change"
     )]
     Conflict { revision: u64 },
+    #[error("that would shorten the grant, which is valid until {until}; give a longer time")]
+    GrantShortened { until: String },
     #[error(
         "`expires` cannot be `{found}`; give a future time within ten years, such as `90d` or \
          `2027-01-31T00:00:00Z`"

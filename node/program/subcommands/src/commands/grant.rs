@@ -441,7 +441,7 @@ fn rotate(rotate: GrantRotateArgs, output: Output) -> Result<(), Failure> {
 
 fn extend(extend: Extend, output: Output) -> Result<(), Failure> {
     let client = extend.node.client()?;
-    let time = GrantTime { expires: Some(until(extend.expires)) };
+    let time = GrantTime { expires: Some(until(extend.expires)), only_later: false };
     let path = ["grants", &extend.name, "extend"];
     let grant: api::Grant = client.send(Method::POST, &path, &time)?;
     match output {

@@ -51,7 +51,9 @@ impl AdminApiError {
             Self::Conflict { .. } => ("TB-ADMIN-CONFLICT", S::CONFLICT),
             Self::Capture(_) => ("TB-ADMIN-CAPTURE", S::BAD_REQUEST),
             Self::Day => ("TB-ADMIN-DAY", S::BAD_REQUEST),
-            Self::Expires { .. } => ("TB-ADMIN-EXPIRES", S::BAD_REQUEST),
+            Self::Expires { .. } | Self::GrantShortened { .. } => {
+                ("TB-ADMIN-EXPIRES", S::BAD_REQUEST)
+            }
             Self::Unmatched(_) => ("TB-ADMIN-UNMATCHED", S::UNPROCESSABLE_ENTITY),
             Self::Findings(_) => ("TB-ADMIN-POLICY", S::UNPROCESSABLE_ENTITY),
             Self::Full(_) => ("TB-ADMIN-FULL", S::INSUFFICIENT_STORAGE),
