@@ -43,7 +43,8 @@ export async function page({ query, me }) {
     title("Access review", "Decide which grants, admin roles and SSO rules are still needed."),
     filters("access-review", "Apply", field("Unused for", { name: "unused_for", value: unused })),
     panel(
-      dataTable(rows, [...COLUMNS, ...deciding], "No access to review."),
+      // The last columns of this wide table can be off screen.
+      dataTable(rows, COLUMNS.toSpliced(1, 0, ...deciding), "No access to review."),
       next && line(link("Next grants", "access-review", { after: next, unused_for: unused })),
     ),
     mayDecide

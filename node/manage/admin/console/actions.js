@@ -13,6 +13,7 @@ import {
   line,
   link,
   problem,
+  prose,
 } from "./dom.js";
 import { notice, waiting } from "./layout.js";
 
@@ -23,7 +24,9 @@ import { notice, waiting } from "./layout.js";
  * @property {Child} [fields]
  * @property {boolean} [danger] it removes something, or widens access
  * @property {(values: Values) => Parameters<typeof command>} [words]
- * @property {(values: Values) => Promise<Child>} run its result is shown below the form
+ * @property {boolean} [isFinal] its result takes the place of its fields, so it is sent once
+ * @property {(values: Values, cancelled?: AbortSignal) => Promise<Child>} run its result is shown
+ *   below the form
  */
 
 /** Draws the view again, with a sentence that says what was done.
@@ -64,37 +67,37 @@ const valuesOf = (form) =>
 
 /** A refusal is shown below the form, which keeps what was typed.
  * @param {Action} action
- * @param {{cancel: Child, finish: (result: Child) => void}} [dialog] takes over the result
+ * @param {{cancel: Child, finish: (result: Child) => void, closed: AbortSignal}} [dialog] takes over
+ *   the result
  * @returns {HTMLFormElement}
  */
-export function action({ label, fields, danger, words, run }, dialog) {
+export function action({ label, fields, danger, isFinal, words, run }, dialog) {
   const submit = el("button", { type: "submit", className: danger ? "danger" : "primary" }, label);
   const [same, said] = [box(""), el("div", { role: "status", className: "stack" })];
-  const form = el(
-    "form",
-    {},
-    box("fields", fields, box("bar buttons", dialog?.cancel, submit)),
-    said,
-    words && details("CLI command", same),
-  );
+  const controls = box("fields", fields, box("bar buttons", dialog?.cancel, submit));
+  const form = el("form", {}, controls, said, words && details("CLI command", same));
   const showCommand = () =>
     fill(same, words && command(...words(valuesOf(form)), valuesOf(form).anyway && "--unlisted"));
   /** @type {(result: Child) => unknown} */
-  const finish = (result) => (dialog ? dialog.finish(result) : fill(said, result));
+  const finish = (result) => {
+    if (dialog) return dialog.finish(result);
+    controls.hidden = !!isFinal;
+    return fill(said, result);
+  };
   form.addEventListener("input", showCommand);
   form.onsubmit = async (event) => {
     event.preventDefault();
-    if (submit.ariaDisabled) return;
+    if (submit.ariaDisabled || controls.hidden) return;
     // A button that is `disabled` would lose the focus.
     submit.ariaDisabled = "true";
     const values = valuesOf(form);
     unlisted.isAccepted = !!values.anyway;
     fill(said, waiting("Waiting for the node"));
-    await run(values).then(finish, (error) => {
+    await run(values, dialog?.closed).then(finish, (error) => {
       const { token, link: collect } = error.problem?.issued ?? {};
       if (error instanceof Pending) finish(waitsForApproval(error));
       else if (token ?? collect)
-        finish([problem(error), token ? shownOnce(token) : copyable(collect, "link")]);
+        finish([problem(error), token ? shownOnce(token) : secretText(collect, "link")]);
       else if (error.problem?.code === "TB-ADMIN-UNMATCHED")
         fill(said, problem(error), checkbox("Accept the unlisted names", { name: "anyway" }));
       else fill(said, problem(error));
@@ -110,9 +113,9 @@ export function action({ label, fields, danger, words, run }, dialog) {
 function waitsForApproval({ message, change: { request, token, link: collect } }) {
   const secret = token ?? collect;
   return [
-    notice("unsure", message, " ", link("View request", "approvals", { id: request })),
+    notice("unsure", prose(message), " ", link("View request", "approvals", { id: request })),
     secret && line("This is shown only once, and works when the change is approved:"),
-    secret && copyable(secret, token ? "token" : "link"),
+    secret && secretText(secret, token ? "token" : "link"),
   ];
 }
 
@@ -152,7 +155,8 @@ async function openDialog(text, danger, build) {
     head.focus();
   };
   dialog.onclose = close;
-  addEventListener("hashchange", remove, { signal: isOpen.signal });
+  dialog.oncancel = (event) => hasSecret(dialog) && event.preventDefault();
+  addEventListener("hashchange", () => hasSecret(dialog) || remove(), { signal: isOpen.signal });
   document.body.append(dialog);
   dialog.showModal();
   const cancel = button("Cancel", close);
@@ -160,7 +164,11 @@ async function openDialog(text, danger, build) {
     const built = await build();
     dialog.classList.toggle("wide", !!built.isWide);
     fill(head, built.title ?? text);
-    fill(body, built.about, action({ danger, ...built }, { cancel, finish }));
+    fill(
+      body,
+      built.about,
+      action({ danger, ...built }, { cancel, finish, closed: isOpen.signal }),
+    );
     const first = body.querySelector("input, select, textarea");
     (first instanceof HTMLElement ? first : cancel).focus();
   } catch (error) {
@@ -177,6 +185,7 @@ function showAgain(text, result) {
       button("Done", () => dialog.close(), "primary"),
     ),
   );
+  dialog.oncancel = (event) => hasSecret(dialog) && event.preventDefault();
   dialog.onclose = () => dialog.remove();
   document.body.append(dialog);
   dialog.showModal();
@@ -224,7 +233,8 @@ export function filters(page, label, ...fields) {
   if (!label) form.onchange = () => form.requestSubmit();
   form.onsubmit = (event) => {
     event.preventDefault();
-    leave(null, page, valuesOf(form));
+    const values = Object.entries(valuesOf(form)).map(([name, value]) => [name, value.trim()]);
+    leave(null, page, Object.fromEntries(values));
   };
   return form;
 }
@@ -240,8 +250,22 @@ export function copyable(text, what) {
   return [el("pre", {}, text), box("", copy)];
 }
 
+/** A token or link that the node never sends again. Only the user dismisses its dialog.
+ * @type {(text: string, what: string) => Child} */
+export const secretText = (text, what) => box("stack secret", copyable(text, what));
+
+/** @type {(dialog: Element) => boolean} */
+const hasSecret = (dialog) => !!dialog.querySelector(".secret");
+
+/** Resolves when no dialog shows a secret any more.
+ * @type {() => Promise<void>} */
+export async function secretsDismissed() {
+  for (const dialog of Array.from(document.querySelectorAll("dialog[open]")).filter(hasSecret))
+    await new Promise((closed) => dialog.addEventListener("close", closed));
+}
+
 /** @type {(token: string) => Child} */
 export const shownOnce = (token) => [
   line("Copy the token now. It is shown only once."),
-  copyable(token, "token"),
+  secretText(token, "token"),
 ];

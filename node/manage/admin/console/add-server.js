@@ -4,6 +4,8 @@ import { action, leave } from "./actions.js";
 import { api, ifMissing, may, Pending, path, Refusal } from "./api.js";
 import {
   address,
+  box,
+  button,
   counted,
   details,
   el,
@@ -15,6 +17,7 @@ import {
   prose,
   section,
 } from "./dom.js";
+import { storeDraft } from "./drafts.js";
 import { factsForm, factsOf, roleNames } from "./facts-form.js";
 import { grantFields, grantWords, issueGrant } from "./grant-form.js";
 import { notice, title } from "./layout.js";
@@ -117,13 +120,20 @@ async function policyStep(query) {
     // The form stays, so that a wrong fact can be corrected.
     return section("Recommended policy", problem(error), factsForm(query));
   }
+  const adjustments = factsForm(query, found.facts);
+  let isOutdated = false;
+  adjustments.addEventListener("input", () => {
+    isOutdated = true;
+  });
   const apply = action({
     label: "Apply recommended policy",
     fields: field("Policy name", { name: "policy", value: name, required: true }),
     words: ({ policy }) => ["policy", "apply", policy, `${policy}.json`],
     run: async ({ policy }) => {
-      if (await api(path("policies", policy)).catch(ifMissing))
-        throw new Error(`A policy named ${policy} exists already. Choose another name.`);
+      if (isOutdated)
+        throw new Error("Your adjustments are not in this policy yet. Select Generate again.");
+      const active = await api(path("policies", policy)).catch(ifMissing);
+      if (active) return replacement(active, found.policy, name);
       const { request } = await api(path("policies", policy), {
         method: "PUT",
         body: found.policy,
@@ -154,7 +164,7 @@ async function policyStep(query) {
         `${counted(found.quarantined.length, "tool is", "tools are")} quarantined and left out. `,
         link("Review tools", "servers", { name }),
       ),
-    factsForm(query, found.facts),
+    adjustments,
     found.trade_offs?.map((text) => notice("unsure", prose(text))),
     found.warnings?.map((text) => notice("deny", "Warning: ", prose(text), ".")),
     !!found.unrecognised?.length &&
@@ -184,10 +194,28 @@ async function policyStep(query) {
   );
 }
 
+/** A policy that exists is replaced only in the editor, which shows what would change.
+ * @type {(active: Api["Policy"], text: string, server: string) => Child} */
+function replacement({ name, revision }, text, server) {
+  const review = button("Review the update", () => {
+    storeDraft(name, { text, revision });
+    leave(null, "policies", { name, view: "edit" });
+  });
+  return [
+    notice("unsure", `A policy named ${name} exists already, and is unchanged.`),
+    box(
+      "bar",
+      review,
+      link("Connect a client with it", "add-server", { name: server, policy: name }),
+    ),
+  ];
+}
+
 /** @type {(query: View["query"]) => Child} */
 function clientStep({ name: server, policy }) {
   const form = action({
     label: "Create grant",
+    isFinal: true,
     fields: grantFields(),
     words: (values) => grantWords({ ...values, server, policy }),
     run: async (values) => [

@@ -119,7 +119,7 @@ export async function* linesOf(response, silenceMs) {
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   const end = () => reader?.cancel().catch(() => {});
   try {
-    for (let rest = ""; reader; ) {
+    for (let rest = ""; reader;) {
       const silence = silenceMs && setTimeout(end, silenceMs);
       const { done, value } = await reader.read().finally(() => clearTimeout(silence));
       if (done) return;

@@ -32,6 +32,7 @@ export async function applyDialog({ name, text, revision, me, warning, onApplied
       warnings.map(({ message }) => notice("unsure", prose(message))),
       revision > 0 && [
         el("h3", {}, "Replay on the calls of the last 7 days"),
+        line("It compares with the decisions of that time, which earlier revisions may have made."),
         later(replayCalls(name, text, "7d")),
       ],
     ],

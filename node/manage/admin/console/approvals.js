@@ -12,11 +12,13 @@ import {
   el,
   facts,
   field,
+  fill,
   foreign,
   line,
   link,
   number,
   section,
+  span,
   time,
 } from "./dom.js";
 import { badge, later, notice, panel, tabs, title } from "./layout.js";
@@ -32,6 +34,7 @@ import { paged, pageOf } from "./paging.js";
 import { approverNames } from "./rules.js";
 import { dataTable } from "./table.js";
 
+const AGAIN_MS = 3000;
 const [RECENT_CALLS, RECENT_MS] = [8, 864e5];
 /** @type {Record<string, string>} */
 const STATES = {
@@ -72,10 +75,11 @@ export async function page({ query, me, signal }) {
   const { id, view } = query;
   if (view === "history") return history(signal);
   if (view === "all") return reviewAll(query, (asked) => awaitsVoteOf(me, asked));
-  if (!id) return list(query, me);
+  if (!id) return list(query, me, signal);
   const asked = await api(path("approvals", id));
   const { change, status, owner, approvers, grant } = asked;
   const about = facts({
+    ID: asked.id,
     [change ? "Proposed by" : "User"]: foreign(owner),
     Team: asked.team,
     Reason: foreign(asked.reason),
@@ -226,9 +230,37 @@ function decision(asked, me) {
     : box("bar decision", !approvers.includes(me.name) && approve, reject);
 }
 
-/** @type {(query: View["query"], me: Viewer) => Promise<Child[]>} */
-async function list(query, me) {
-  const found = await api(address("approvals", { ...pageOf(query), pending: true }));
+/** The pending requests, which are drawn again whenever they change.
+ * @type {(query: View["query"], me: Viewer, signal: AbortSignal) => Promise<Child[]>} */
+async function list(query, me, signal) {
+  const [count, queue] = [span(""), box("stack")];
+  let drawn = "";
+  /** @type {(inBackground: boolean) => Promise<void>} */
+  const update = async (inBackground) => {
+    const route = address("approvals", { ...pageOf(query), pending: true });
+    const found = await api(route, { signal, inBackground });
+    fill(count, `${counted(found.total ?? 0, "request is", "requests are")} pending approval.`);
+    // Drawing would take the focus and a typed filter away.
+    if (JSON.stringify(found) === drawn || queue.matches(":focus-within")) return;
+    drawn = JSON.stringify(found);
+    fill(queue, queueOf(found, query, me));
+  };
+  await update(false);
+  const timer = setInterval(() => {
+    if (!document.hidden) update(true).catch(() => fill(count, "This list is out of date."));
+  }, AGAIN_MS);
+  signal.addEventListener("abort", () => clearInterval(timer));
+  if (signal.aborted) clearInterval(timer);
+  return [
+    title("Approvals", ["Calls and changes wait here for a decision. ", count]),
+    tabs("Pending", VIEWS),
+    queue,
+  ];
+}
+
+/** @type {(found: {items: Api["AskedCall"][], after: string | null}, query: View["query"],
+ *   me: Viewer) => Child} */
+function queueOf(found, query, me) {
   /** @type {(asked: Api["AskedCall"]) => boolean | undefined} */
   const decides = (asked) => mayOpen(me, asked);
   const calls = found.items.filter((asked) => !asked.change && awaitsVoteOf(me, asked));
@@ -250,6 +282,7 @@ async function list(query, me) {
         ({ change, rules }) => (change ? "Change" : rules.join(" ")),
         (one) => (one.change ? "Change" : [reasons(one), decides(one) && summaryOf(one)]),
       ],
+      ["ID", ({ id }) => id],
       ["User", ({ owner, grant }) => owner ?? grant],
       ["Server", ({ server }) => server],
       [
@@ -265,11 +298,6 @@ async function list(query, me) {
     "Calls and changes that need approval appear here.",
   );
   return [
-    title(
-      "Approvals",
-      `Calls and changes wait here for a decision. ${counted(found.total ?? 0, "request is", "requests are")} pending approval.`,
-    ),
-    tabs("Pending", VIEWS),
     calls.length > 1 && line(link("Review all pending calls", "approvals", { view: "all" })),
     panel(paged("approvals", query, found, table)),
   ];

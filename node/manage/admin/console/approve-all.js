@@ -3,7 +3,7 @@
 
 import { dialogButton, refresh } from "./actions.js";
 import { api, ifMissing, path } from "./api.js";
-import { address, box, checkbox, counted, el, field, foreign, line, link, prose } from "./dom.js";
+import { address, box, counted, el, field, foreign, line, link, prose } from "./dom.js";
 import { panel, title } from "./layout.js";
 import { argumentList, newValues, reasons } from "./new-values.js";
 
@@ -14,24 +14,31 @@ const LISTED_MAX = 1000;
 /** @typedef {Api["AskedCallInFull"]} PendingCall */
 
 /** Sends one decision for each call, and says which of them failed.
- * @type {(calls: PendingCall[], verb: string, send: (call: PendingCall) => Promise<Api["AskedCall"]>) => Promise<undefined>} */
-async function decideEach(calls, verb, send) {
+ * @type {(calls: PendingCall[], verb: string, send: (call: PendingCall) => Promise<Api["AskedCall"]>,
+ *   cancelled?: AbortSignal) => Promise<undefined>} */
+async function decideEach(calls, verb, send, cancelled) {
   /** @type {Child[]} */
   const failures = [];
   let waiting = 0;
-  for (const call of calls)
+  let sent = 0;
+  for (const call of calls) {
+    if (cancelled?.aborted) break;
+    sent += 1;
     await send(call).then(
       ({ status }) => (waiting += Number(status === "waiting")),
       ({ message }) =>
         failures.push(box("", `Request ${call.id} is not decided: `, prose(message))),
     );
+  }
+  const left = calls.length - sent;
   return refresh(
     [
-      `${counted(calls.length - failures.length, "call")} ${verb}.`,
+      `${counted(sent - failures.length, "call")} ${verb}.`,
+      left > 0 && ` You cancelled, so ${counted(left, "call is", "calls are")} still pending.`,
       waiting > 0 && ` ${counted(waiting, "needs", "need")} another approval.`,
       failures,
     ],
-    failures.length || waiting ? "unsure" : "allow",
+    failures.length || waiting || left ? "unsure" : "allow",
   );
 }
 
@@ -44,17 +51,23 @@ function decisions(selected) {
   const approve = dialogButton("Approve selected", "primary", () => ({
     label: `Approve ${counted(selected().length, "call")} once`,
     fields: field("Comment (optional)", { name: "reason" }),
-    run: async ({ reason }) =>
-      decideEach(chosen(), "approved", ({ id, call }) =>
-        api(path("approvals", id, "give"), { body: { reason, call } }),
+    run: async ({ reason }, cancelled) =>
+      decideEach(
+        chosen(),
+        "approved",
+        ({ id, call }) => api(path("approvals", id, "give"), { body: { reason, call } }),
+        cancelled,
       ),
   }));
   const reject = dialogButton("Reject selected", "danger", () => ({
     label: `Reject ${counted(selected().length, "call")}`,
     fields: field("Reason", { name: "reason", required: true }),
-    run: async ({ reason }) =>
-      decideEach(chosen(), "rejected", ({ id }) =>
-        api(path("approvals", id, "refuse"), { body: { reason } }),
+    run: async ({ reason }, cancelled) =>
+      decideEach(
+        chosen(),
+        "rejected",
+        ({ id }) => api(path("approvals", id, "refuse"), { body: { reason } }),
+        cancelled,
       ),
   }));
   return box("bar decision", approve, reject);
@@ -74,11 +87,14 @@ export async function reviewAll({ user }, decides) {
   const calls = shown.flatMap((asked) => (asked?.status === "waiting" ? [asked] : []));
   // Nothing is selected at first, because an injected call can be among the honest ones.
   const marks = calls.map(() => el("input", { type: "checkbox" }));
-  const selectAll = checkbox("Select all", {
-    onchange: ({ target }) => {
-      for (const mark of marks) mark.checked = target instanceof HTMLInputElement && target.checked;
-    },
-  });
+  const all = el("input", { type: "checkbox" });
+  all.onchange = () => {
+    for (const mark of marks) mark.checked = all.checked;
+  };
+  for (const mark of marks)
+    mark.onchange = () => {
+      all.checked = marks.every(({ checked }) => checked);
+    };
   const users = [...new Set(pending.map(({ owner, grant }) => owner ?? grant))];
   return [
     title("Review pending calls", [
@@ -90,6 +106,7 @@ export async function reviewAll({ user }, decides) {
         "Show only: ",
         users.map((name) => [link(foreign(name), "approvals", { view: "all", user: name }), " "]),
       ),
+    calls.length > 0 && el("label", { className: "check" }, all, "Select all"),
     calls.map((asked, at) =>
       panel(
         el(
@@ -104,6 +121,6 @@ export async function reviewAll({ user }, decides) {
         line(link("Show the whole request", "approvals", { id: asked.id })),
       ),
     ),
-    calls.length > 0 && [selectAll, decisions(() => calls.filter((_, at) => marks[at].checked))],
+    calls.length > 0 && decisions(() => calls.filter((_, at) => marks[at].checked)),
   ];
 }

@@ -29,7 +29,11 @@ function noticeItem({ check, message, server: name, rule, record }) {
     case "quarantine":
       return [REVIEW, text, link("Review tools", "servers", { name })];
     case "denials":
-      return [NOTICE, text, link("View rule", "denied", { rule, record })];
+      return [
+        NOTICE,
+        text,
+        link("View rule", "denied", { server: name, rule, record, since: "1h" }),
+      ];
     case "grants":
       return [NOTICE, text, link("View grants", "grants", { attention: true })];
     default:

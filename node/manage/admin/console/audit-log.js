@@ -36,6 +36,7 @@ const EXPORTED = /** @type {const} */ ([
   "tool",
   "decision",
   "rule",
+  "reason",
   "outcome",
   "duration_us",
   "execution",
@@ -153,9 +154,14 @@ function filterForm(query) {
     ["User", "Server", "Tool"].map(text),
     choice(
       "Decision",
-      ["", "allow", "deny", "ask"],
+      ["", "allow", "deny_only", "ask", "deny"],
       { name: "decision", value: query.decision ?? "" },
-      { allow: "Allowed", deny: "Denied or sent for approval", ask: "Sent for approval" },
+      {
+        allow: "Allowed",
+        deny_only: "Denied",
+        deny: "Denied or sent for approval",
+        ask: "Sent for approval",
+      },
     ),
     choice(
       "Outcome",
@@ -169,7 +175,10 @@ function filterForm(query) {
       { name: "execution", value: query.execution ?? "" },
       EXECUTIONS,
     ),
-    periodChoice(query.since ?? "", { "": "All time" }),
+    periodChoice((!query.from && query.since) || "", {
+      "": query.from ? "As in From" : "All time",
+      "15m": "Last 15 minutes",
+    }),
   );
   form.append(more);
   return form;

@@ -2,7 +2,7 @@
 
 import { api, ifMissing, path } from "./api.js";
 import { findCalls } from "./calls.js";
-import { ruleOf } from "./denied.js";
+import { ruleOf, splitRule } from "./denied.js";
 import {
   box,
   counted,
@@ -171,6 +171,7 @@ function story(call) {
     step([foreign(approver), `: ${decision}`], time(t), reason && [". ", foreign(reason)]),
   );
   const [isDenied, isLocked] = [call.decision === "deny", call.reason === "locked"];
+  const [guardrail] = splitRule(call.rule ?? "");
   return [
     !isDenied && decisions,
     step(
@@ -187,11 +188,13 @@ function story(call) {
         outcomeBadge(shownDecision(call.decision, call.reason)),
         isLocked
           ? " by a lock"
-          : policy && [
-              " under policy ",
-              link(policy.name, "policies", { name: policy.name }),
-              `, revision ${policy.revision}`,
-            ],
+          : guardrail
+            ? [" by guardrail ", link(guardrail, "policies", { name: guardrail })]
+            : policy && [
+                " under policy ",
+                link(policy.name, "policies", { name: policy.name }),
+                `, revision ${policy.revision}`,
+              ],
       ],
       foreign(call.message),
       !isLocked && call.reason && call.reason !== "ask" && [" (", foreign(call.reason), ")"],

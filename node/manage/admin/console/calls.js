@@ -52,5 +52,5 @@ export const callTable = (calls, none) =>
       ],
     ],
     none,
-    { hasFilter: false, pageRows: Math.max(1, calls.length) },
+    { hasFilter: false, isWhole: false, pageRows: Math.max(1, calls.length) },
   );

@@ -4,7 +4,7 @@ import { box, details, duration, el, fill, number, shape, span, table, time, zon
 import { empty, notice } from "./layout.js";
 import { callsIn } from "./outcomes.js";
 
-const [HEIGHT, AXIS_PIXELS] = [150, 52];
+const [HEIGHT, AXIS_PIXELS] = [150, 68];
 /** @type {[Tone, string][]} */
 const SERIES = [
   ["allow", "Succeeded"],

@@ -162,6 +162,11 @@ export function checkForm(script, atNode, signal) {
     event.preventDefault();
     start().catch((error) => end(problem(error)));
   };
+  // A result is about the files that were chosen when it began.
+  form.onchange = () => {
+    end();
+    bar.hidden = true;
+  };
   signal?.addEventListener("abort", () => end());
   return form;
 }

@@ -2,8 +2,8 @@
 
 import { dialogButton, flags, refresh } from "./actions.js";
 import { api, ifMissing, may, path } from "./api.js";
-import { address, box, field, line, time } from "./dom.js";
-import { panel, title } from "./layout.js";
+import { address, box, field, line, prose, time } from "./dom.js";
+import { notice, panel, title } from "./layout.js";
 import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
@@ -74,25 +74,44 @@ export const credentialTable = (all, me) =>
     "No credentials yet.",
   );
 
+/** @type {(name: string, owner: string | null) => Promise<Child>} */
+async function usersOf(name, owner) {
+  const { used_by } = await api(routeOf(name, owner));
+  return used_by
+    ? line("It is used by ", prose(used_by.join(", ")), ".")
+    : notice("unsure", "Nothing uses this credential.");
+}
+
 /** @type {(credential: Api["Credential"]) => Child} */
 const changeButtons = ({ name, owner }) => [
-  dialogButton("Replace", "", () => ({
+  dialogButton("Replace", "", async () => ({
     title: `Replace ${name}`,
-    about: line("The next call uses the new value. The old one cannot be restored."),
+    about: [
+      await usersOf(name, owner),
+      line(
+        "The next call uses the new value, and the old one cannot be restored. If it is a whole header, include a prefix such as “Bearer”.",
+      ),
+    ],
     label: "Replace value",
     fields: valueField(),
     words: () => ["credential", "set", name, "--from=-", owner && `--user=${owner}`],
     run: ({ value }) => store(name, owner, value),
   })),
-  dialogButton("Remove", "danger", () => ({
+  dialogButton("Remove", "danger", async () => ({
     title: `Remove ${name}?`,
-    about: line("Calls to servers that need it will fail. This cannot be undone."),
+    about: [
+      await usersOf(name, owner),
+      line("Calls to servers that need it will fail. This cannot be undone."),
+    ],
     label: "Remove credential",
     words: () => ["credential", "remove", name, owner && `--user=${owner}`],
     run: () =>
       api(routeOf(name, owner), { method: "DELETE" }).then(({ used_by }) =>
         used_by
-          ? refresh(`Credential removed. It is still in use by ${used_by.join(", ")}.`, "unsure")
+          ? refresh(
+              prose(`Credential removed. It is still in use by ${used_by.join(", ")}.`),
+              "unsure",
+            )
           : refresh("Credential removed."),
       ),
   })),

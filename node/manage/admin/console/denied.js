@@ -19,7 +19,6 @@ import {
   time,
 } from "./dom.js";
 import { panel, periodChoice, title } from "./layout.js";
-import { callsIn, withoutAsked } from "./outcomes.js";
 import { locate } from "./places.js";
 import { callFacts, fetchRecord } from "./record.js";
 import { sentenceList, wordsAt } from "./rules.js";
@@ -29,24 +28,26 @@ const AROUND_CHARS = 800;
 
 /** @type {Page} */
 export async function page({ query, me }) {
-  const { since = "24h", grant = "", tool = "", rule, record } = query;
-  const counts = await api(
-    address("counts", { by: "rule,server,tool", outcome: "denied", since, grant, tool, rule }),
-  );
-  const [rows, asked] = [withoutAsked(counts.rows), callsIn(counts.rows, "ask")];
-  const total = counts.total - asked;
+  const { since = "24h", grant = "", server = "", tool = "", rule, record } = query;
+  /** The count, its links and their exports all have this filter. */
+  const filter = { since, grant, server, tool, rule, decision: "deny_only" };
+  const askedCalls = { ...filter, decision: "ask" };
+  const [counts, { total: asked }] = await Promise.all([
+    api(address("counts", { ...filter, by: "rule,server,tool" })),
+    api(address("counts", askedCalls)),
+  ]);
+  const { rows, total } = counts;
   const denied = [
     counted(total, "call"),
     grant && [" from ", foreign(grant)],
     total === 1 ? " was denied" : " were denied",
   ];
-  const askedCalls = { decision: "ask", grant, tool, since };
   if (record || (rule && total)) {
     const intent = await fetchRecord(record ?? rows[0].index);
     return [
       title(
         total ? [denied, " by one rule"] : "This call was denied",
-        link("View these calls", "audit-log", { grant, tool, rule, since }),
+        link("View these calls", "audit-log", filter),
       ),
       box(
         "columns",
@@ -71,6 +72,7 @@ export async function page({ query, me }) {
         "denied",
         "Search",
         field("Grant", { name: "grant", value: grant }),
+        field("Server", { name: "server", value: server }),
         field("Tool", { name: "tool", value: tool }),
         periodChoice(since),
       ),
@@ -97,6 +99,7 @@ export async function page({ query, me }) {
               link("View rule", "denied", {
                 since,
                 grant,
+                server: row.server,
                 tool: row.tool,
                 rule: row.rule,
                 record: row.index,
@@ -110,35 +113,42 @@ export async function page({ query, me }) {
   ];
 }
 
+/** The guardrail that a recorded rule is in, if any, and the rule's name within its policy.
+ * @type {(rule: string) => [string | undefined, string]} */
+export function splitRule(rule) {
+  const [, guardrail, own] = /^\/guardrails\/([^/]+)(.*)/.exec(rule) ?? [];
+  return [guardrail, own ?? rule];
+}
+
 /** The rule as it was at the time, and as it is if that differs.
  * @type {(intent: Fields, me: Viewer) => Promise<Child>} */
-export async function ruleOf({ policy, pointer = "", rule = "", server_name }, me) {
+export async function ruleOf({ policy, guardrails, pointer, rule = "", server_name }, me) {
   if (rule.startsWith("/pin/"))
     return line(
       "The tool was quarantined because it was new or had changed. ",
       link("Review tool", "servers", { name: server_name }),
     );
   if (rule.startsWith("/lock/")) return lockOf(rule);
-  if (!policy) return line("The grant has no policy, so every call is denied.");
-  const { name, revision, digest } = policy;
-  const [then, now] = await Promise.all(
-    [path("policies", name, "revisions", revision), path("policies", name)].map((at) =>
-      api(at).catch(() => undefined),
-    ),
-  );
-  // A policy that was removed and recreated restarts its revision numbers.
-  const [before, after] = [then?.digest === digest ? then : undefined, now].map((one) =>
+  const [guardrail, ownRule] = splitRule(rule);
+  if (!policy && !guardrail) return line("The grant has no policy, so every call is denied.");
+  const [name, at] = [guardrail ?? policy.name, pointer || ownRule];
+  const digest = guardrail ? new Map(guardrails).get(guardrail) : policy.digest;
+  const now = await api(path("policies", name)).catch(() => undefined);
+  // A record has no revision of a guardrail, and a recreated policy restarts its numbers.
+  const stored = [now, ...(now?.past ?? []).toReversed()].find((one) => one?.digest === digest);
+  const revision = guardrail ? stored?.revision : policy.revision;
+  const then =
+    stored &&
+    (await api(path("policies", name, "revisions", stored.revision)).catch(() => undefined));
+  const [before, after] = [then, now].map((one) =>
     one?.text
-      ? box(
-          "stack",
-          sentenceList(wordsAt(one.text, pointer || rule)),
-          details("JSON", excerpt(one.text, pointer || rule)),
-        )
+      ? box("stack", sentenceList(wordsAt(one.text, at)), details("JSON", excerpt(one.text, at)))
       : undefined,
   );
   return [
     line(
-      `Policy ${name}, revision ${revision}`,
+      `${guardrail ? "Guardrail" : "Policy"} ${name}`,
+      revision && `, revision ${revision}`,
       before ? ":" : ". The text of this revision is no longer stored.",
     ),
     before,
@@ -147,7 +157,7 @@ export async function ruleOf({ policy, pointer = "", rule = "", server_name }, m
       line(
         link(may(me, "approver") ? "Edit rule" : "View policy", "policies", {
           name,
-          at: pointer || rule,
+          at,
         }),
       ),
   ];

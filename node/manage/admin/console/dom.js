@@ -3,7 +3,7 @@
 const UNSEEN = /(?![\n\t])[\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const SHOWN_CHARS = 200;
 const CENTRAL = ["overview", "denied", "users", "roles", "cluster", "settings"];
-/** Their further views read the records of the whole audit log. */
+/** Their further views read the records of the whole audit log, except the batch of approvals. */
 const LOG_PAGES = ["audit-log", "approvals", "call"];
 const ZONES = new Intl.DateTimeFormat("en", { timeZoneName: "short" });
 
@@ -142,7 +142,7 @@ export function time(when) {
 
 /** @type {(micros?: number | null) => Child} */
 export const duration = (micros) =>
-  typeof micros === "number" && `${number(+(micros / 1000).toPrecision(2))} ms`;
+  typeof micros === "number" && `${number(+(micros / 1000).toPrecision(3))} ms`;
 
 /** Those with a value.
  * @type {(all: Record<string, Child>) => HTMLElement} */
@@ -201,7 +201,10 @@ export function address(page, query) {
  * @type {(page: string, query?: Record<string, unknown>) => boolean} */
 export const isOpen = (page, query = {}) =>
   !sessionStorage.team ||
-  !(CENTRAL.includes(page) || (LOG_PAGES.includes(page) && ("view" in query || "record" in query)));
+  !(
+    CENTRAL.includes(page) ||
+    (LOG_PAGES.includes(page) && ((query.view ?? "all") !== "all" || "record" in query))
+  );
 
 /** @type {(label: Child, page: string, query?: Record<string, unknown>) => HTMLElement} */
 export const link = (label, page, query) =>

@@ -1,10 +1,11 @@
-// A policy's Edit tab. A draft is stored in the browser tab until it is applied.
+// A policy's Edit tab.
 
 import { dialogButton, leave, refresh } from "./actions.js";
 import { api, may, path, Refusal } from "./api.js";
 import { applyDialog } from "./apply-policy.js";
 import { differenceList } from "./differences.js";
 import { box, button, el, fill, line, problem, prose, span } from "./dom.js";
+import { draftOf, emptyPolicy, forgetDraft, storeDraft } from "./drafts.js";
 import { jsonEditor } from "./json-editor.js";
 import { card, notice } from "./layout.js";
 import { locate, offsetOf } from "./places.js";
@@ -13,7 +14,6 @@ import { addRuleButton } from "./rule-form.js";
 import { tryCall } from "./trace.js";
 
 const [CHECK_AFTER_MS, FINDINGS_MAX] = [300, 20];
-const EMPTY = '{\n  "version": "1",\n  "default": "deny",\n  "tools": {}\n}\n';
 
 /** Checks the draft, and underlines its findings.
  * @type {(name: string, editor: ReturnType<typeof jsonEditor>, signal: AbortSignal) => Promise<Child>} */
@@ -59,12 +59,8 @@ async function check(name, { area, mark, select }, signal) {
 /** `active` is missing for a new policy.
  * @type {(view: View, active: Api["Policy"] | undefined, warning: () => Child) => Promise<Child>} */
 export async function editor({ query: { name, at, since }, me, signal }, active, warning) {
-  const [key, revision] = [`draft ${name}`, active?.revision ?? 0];
-  /** @type {{text: string, revision: number}} */
-  const draft = JSON.parse(sessionStorage[key] ?? "null") ?? {
-    text: active?.text ?? EMPTY,
-    revision,
-  };
+  const revision = active?.revision ?? 0;
+  const draft = draftOf(name) ?? { text: active?.text ?? emptyPolicy("deny"), revision };
   const input = jsonEditor(draft.text, "Policy text");
   const { area } = input;
   const said = el("div", { className: "stack", role: "status" });
@@ -73,13 +69,13 @@ export async function editor({ query: { name, at, since }, me, signal }, active,
   area.oninput = () => {
     clearTimeout(timer);
     timer = setTimeout(showCheck, CHECK_AFTER_MS);
-    sessionStorage[key] = JSON.stringify({ text: area.value, revision: draft.revision });
+    storeDraft(name, { text: area.value, revision: draft.revision });
   };
   const toPlace = () =>
     at &&
     input.select(...locate(area.value, `${at}/${/\/limits\/\d+$/.test(at) ? "max" : "value"}`));
   addEventListener("shown", toPlace, { once: true, signal });
-  const forget = () => sessionStorage.removeItem(key);
+  const forget = () => forgetDraft(name);
   const outdated = () =>
     draft.revision !== revision &&
     notice(
@@ -129,11 +125,7 @@ export async function editor({ query: { name, at, since }, me, signal }, active,
         box("bar", apply, active && may(me, "administrator") && shadow, discard),
         said,
       ),
-      box(
-        "stack wide-gap",
-        tryCall(name, () => area.value),
-        active && replay(name, area, since),
-      ),
+      box("stack wide-gap", await tryCall(name, area), active && replay(name, area, since)),
     ),
   ];
 }

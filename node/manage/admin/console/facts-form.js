@@ -86,7 +86,7 @@ function typed(value = "") {
   return entries.join(", ");
 }
 
-/** @type {(query: View["query"], used?: Record<string, unknown>) => Child} */
+/** @type {(query: View["query"], used?: Record<string, unknown>) => HTMLElement} */
 export function factsForm(query, used) {
   const fields = Object.entries(FIELDS).map(([name, [label, placeholder]]) =>
     field(label, { name, placeholder, value: used ? typed(used[name]) : (query[name] ?? "") }),

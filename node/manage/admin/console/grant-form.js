@@ -1,6 +1,6 @@
 // Creates a grant, and shows its token or link with the client's configuration.
 
-import { copyable, flags, shownOnce } from "./actions.js";
+import { flags, secretText, shownOnce } from "./actions.js";
 import { api, path } from "./api.js";
 import { clientConfiguration } from "./clients.js";
 import { checkbox, field, line, prose } from "./dom.js";
@@ -65,7 +65,7 @@ export async function issueGrant(values) {
           line(
             "Send this link to the user. It works once, within 72 hours, and shows the token and the client's configuration.",
           ),
-          copyable(made.link, "link"),
+          secretText(made.link, "link"),
         ]
       : [
           shownOnce(`${made.token}`),

@@ -42,7 +42,10 @@ export async function page({ query, me }) {
     signIns.filter((one) => one.grant === name),
   ];
   const about = facts({
-    Status: statusOf(grant),
+    Status: [
+      statusOf(grant),
+      grant.status === "expired" && " Extend it to make its token work again.",
+    ],
     User: owner && link(foreign(owner), "users", { name: owner }),
     Server: grant.server && link(grant.server, "servers", { name: grant.server }),
     Policy: policyOf(grant),
@@ -53,6 +56,7 @@ export async function page({ query, me }) {
       (one) => one && box("", one),
     ),
     Expires: time(grant.expires),
+    "Former token valid until": time(grant.former_until),
     "Requested access until": grant.requested_until && time(grant.requested_until),
     Revoked: time(grant.revoked),
     "Last used": time(used?.last_used),
@@ -91,14 +95,6 @@ export async function page({ query, me }) {
   ];
 }
 
-/** When a duration from now ends, or the time of a date. NaN if the text is neither.
- * @type {(text: string) => number} */
-function endOf(text) {
-  const [, count, unit] = text.trim().match(/^(\d+)([smhd])$/) ?? [];
-  const seconds = { s: 1, m: 60, h: 3600, d: 86_400 }[unit];
-  return seconds ? Date.now() + 1000 * seconds * +count : Date.parse(text);
-}
-
 /** How another policy differs from the grant's. It must be confirmed, unless it is only stricter.
  * @type {(active: string | null | undefined, name: string) => Child} */
 function compared(active, name) {
@@ -128,7 +124,7 @@ const endRequestButton = ({ id, name }) =>
 
 /** A grant that comes from SSO follows the SSO rules, so it can only be revoked.
  * @type {(grant: Api["Grant"], isOfSso: boolean, warning: () => Child) => Child} */
-function changeButtons({ id, name, policy, revision, expires, issuer, owner }, isOfSso, warning) {
+function changeButtons({ id, name, policy, revision, status, issuer, owner }, isOfSso, warning) {
   const revoke = dialogButton("Revoke", "danger", () => ({
     title: `Revoke ${name}?`,
     about: [
@@ -179,15 +175,13 @@ function changeButtons({ id, name, policy, revision, expires, issuer, owner }, i
       fields: field("Valid from now for", { name: "expires", value: "90d", required: true }),
       words: (values) => ["grant", "extend", name, ...flags(values)],
       run: async (values) => {
-        if (expires && endOf(values.expires) < Date.parse(expires))
-          throw new Error(
-            `That would shorten the grant, which is valid until ${expires}. Enter a longer time.`,
-          );
-        await api(path("grants", id, "extend"), { body: { expires: values.expires }, revision });
+        const body = { expires: values.expires, only_later: true };
+        await api(path("grants", id, "extend"), { body, revision });
         return refresh("Grant extended.");
       },
     })),
     !issuer &&
+      status !== "expired" &&
       dialogButton("Rotate token", "", () => ({
         label: "Create new token",
         fields: field("The old token stays valid for", {
@@ -198,7 +192,9 @@ function changeButtons({ id, name, policy, revision, expires, issuer, owner }, i
         words: (values) => ["grant", "rotate", name, ...flags(values)],
         run: ({ overlap }) =>
           api(path("grants", id, "rotate"), { body: { overlap }, revision }).then(({ token }) =>
-            shownOnce(token),
+            token
+              ? shownOnce(token)
+              : refresh("Token rotated. Its user gets the new one on My access."),
           ),
       })),
     revoke,

@@ -37,33 +37,54 @@ const rulesOf = (text) => ruleTable(parseExactly(text.replace(/^\ufeff/, "")));
 const places = ({ all, teams = [], servers = [] }) =>
   all ? "All servers" : [...teams.map((team) => `team ${team}`), ...servers].join(", ");
 
+/** @type {(policy: string) => Promise<boolean>} */
+async function deniesOtherTools(policy) {
+  const { text } = await api(path("policies", policy));
+  return parseExactly(`${text}`.replace(/^\ufeff/, "")).default === "deny";
+}
+
 /** @type {(old?: Api["AttachedGuardrail"]) => Child} */
 const attachButton = (old) =>
-  dialogButton(old ? "Change" : "Attach guardrail", "", () => ({
-    label: "Save guardrail",
-    fields: [
-      field("Policy", {
-        name: "policy",
-        value: old?.policy ?? "",
-        readOnly: !!old,
-        required: true,
-      }),
-      checkbox("All servers", { name: "all", checked: old?.applies_to.all }),
-      field("Teams", { name: "teams", value: old?.applies_to.teams?.join(", ") ?? "" }),
-      field("Servers", { name: "servers", value: old?.applies_to.servers?.join(", ") ?? "" }),
-    ],
-    run: async ({ policy, all, teams, servers }) => {
-      const body = { all: !!all, teams: names(teams), servers: names(servers) };
-      // Only "Change" has shown the present places, so only it may replace them.
-      const { warnings } = await (old
-        ? api(path("guardrails", policy), { method: "PUT", body })
-        : api(path("guardrails", policy, "attach"), { body }));
-      return [
-        notice("allow", "Guardrail saved."),
-        warnings.map((one) => notice("unsure", prose(one))),
-      ];
-    },
-  }));
+  dialogButton(old ? "Change" : "Attach guardrail", "", () => {
+    const confirmation = checkbox("Deny every tool that this policy does not list", {
+      name: "sure",
+    });
+    confirmation.hidden = true;
+    return {
+      label: "Save guardrail",
+      fields: [
+        field("Policy", {
+          name: "policy",
+          value: old?.policy ?? "",
+          readOnly: !!old,
+          required: true,
+        }),
+        checkbox("All servers", { name: "all", checked: old?.applies_to.all }),
+        field("Teams", { name: "teams", value: old?.applies_to.teams?.join(", ") ?? "" }),
+        field("Servers", { name: "servers", value: old?.applies_to.servers?.join(", ") ?? "" }),
+        confirmation,
+      ],
+      run: async ({ policy, all, teams, servers, sure }) => {
+        const body = { all: !!all, teams: names(teams), servers: names(servers) };
+        if (!body.all && !body.teams.length && !body.servers.length)
+          throw new Error("Choose all servers, or name teams or servers.");
+        if (!sure && (await deniesOtherTools(policy))) {
+          confirmation.hidden = false;
+          throw new Error(
+            `${policy} denies every tool that it does not list, and would do so for all grants there. Confirm that, or set its "default" to "allow" first.`,
+          );
+        }
+        // Only "Change" has shown the present places, so only it may replace them.
+        const { warnings } = await (old
+          ? api(path("guardrails", policy), { method: "PUT", body })
+          : api(path("guardrails", policy, "attach"), { body }));
+        return [
+          notice("allow", "Guardrail saved."),
+          warnings.map((one) => notice("unsure", prose(one))),
+        ];
+      },
+    };
+  });
 
 /** @type {(guardrail: Api["AttachedGuardrail"]) => Child} */
 const detachButton = ({ policy }) =>

@@ -113,7 +113,16 @@ const menu = button(
   "menu",
 );
 
-addEventListener("signed-in", (event) => event instanceof CustomEvent && greet(event.detail));
+addEventListener("signed-in", (event) => {
+  if (!(event instanceof CustomEvent)) return;
+  /** @type {Api["Me"]} */
+  const signedIn = event.detail;
+  if (!me || (me.name === signedIn.name && me.is_person === signedIn.is_person))
+    return void greet(signedIn);
+  event.preventDefault();
+  sessionStorage.clear();
+  location.reload();
+});
 addEventListener("hashchange", show);
 header.prepend(button("Skip to content", () => main.querySelector("h1")?.focus(), "skip"));
 header.append(

@@ -48,6 +48,8 @@ function allowances({ tools, allows_others }) {
 
 /** @type {(own: Api["OwnGrant"], token?: string) => Child} */
 function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
+  if (grant.status === "expired" && !is_of_sign_ins)
+    return line("This grant has expired. Ask an administrator to extend it.");
   if (is_of_sign_ins && grant.hooks)
     return [
       line("This is for your coding agents’ own tools. To sign in on a machine, run this command."),
@@ -60,7 +62,7 @@ function connection({ usage: { grant, is_of_sign_ins }, clients }, token) {
     ];
   const secret = box("stack", token && shownOnce(token));
   const rotate = dialogButton("Rotate token", "", () => ({
-    about: line("Your current token will stop working immediately."),
+    about: line("You get a new token. If you have one already, it stops working immediately."),
     label: "Create new token",
     danger: true,
     run: async () => {

@@ -67,7 +67,12 @@ export function argumentList(asked) {
         ]
       : given
         ? labelled(parseExactly(given), mark)
-        : box("faint", "The request holds no arguments."),
+        : box(
+            "faint",
+            asked.status === "waiting"
+              ? "The call has no arguments."
+              : "A decided request does not keep its arguments.",
+          ),
     other_params && [el("h3", {}, "Other parameters"), labelled(parseExactly(other_params))],
   ];
 }

@@ -57,14 +57,6 @@ function callsOf({ outcome, execution, count, asked = 0 }, tone) {
 /** @type {(rows: Api["CountRow"][], tone?: Tone) => number} */
 export const callsIn = (rows, tone) => rows.reduce((sum, row) => sum + callsOf(row, tone), 0);
 
-/** Counts of denials without the calls that were sent for approval, the largest first.
- * @type {(rows: Api["CountRow"][]) => Api["CountRow"][]} */
-export const withoutAsked = (rows) =>
-  rows
-    .map((row) => ({ ...row, count: row.count - (row.asked ?? 0), asked: 0 }))
-    .filter(({ count }) => count > 0)
-    .sort((one, two) => two.count - one.count);
-
 /** The node decides whether a server is failing. `rows` are the server's counts by outcome.
  * `failure` is the newest unanswered call.
  * @type {(server: Api["Server"], rows?: Api["CountRow"][]) =>

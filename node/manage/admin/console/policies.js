@@ -2,10 +2,16 @@
 
 import { dialogButton, leave } from "./actions.js";
 import { api, may } from "./api.js";
-import { counted, field, link, time } from "./dom.js";
+import { choice, counted, field, link, time } from "./dom.js";
+import { emptyPolicy, storeDraft } from "./drafts.js";
 import { guardrailsCard } from "./guardrails.js";
 import { badge, panel, title } from "./layout.js";
 import { dataTable } from "./table.js";
+
+const USES = {
+  grants: "For grants: it denies the tools that it does not list",
+  guardrail: "As a guardrail: it allows the tools that it does not list",
+};
 
 /** @type {Page} */
 export async function page(view) {
@@ -13,8 +19,16 @@ export async function page(view) {
   const all = await api("policies");
   const create = dialogButton("New policy", "primary", () => ({
     label: "Create draft",
-    fields: field("Policy name", { name: "name", required: true }),
-    run: async ({ name }) => leave(null, "policies", { name, view: "edit" }),
+    fields: [
+      field("Policy name", { name: "name", required: true }),
+      choice("Use", Object.keys(USES), { name: "use" }, USES),
+    ],
+    run: async ({ name, use }) => {
+      if (all.some((policy) => policy.name === name))
+        throw new Error(`A policy named ${name} exists already. Open it from the list.`);
+      if (use === "guardrail") storeDraft(name, { text: emptyPolicy("allow"), revision: 0 });
+      return leave(null, "policies", { name, view: "edit" });
+    },
   }));
   return [
     title(

@@ -5,6 +5,7 @@ import { api, ifMissing, may, path } from "./api.js";
 import { applyDialog } from "./apply-policy.js";
 import { differenceList } from "./differences.js";
 import { address, counted, foreign, line, link, number, section, time } from "./dom.js";
+import { forgetDraft } from "./drafts.js";
 import { editor } from "./editor.js";
 import { GRANT_COLUMNS } from "./grants.js";
 import { parseExactly } from "./json.js";
@@ -50,9 +51,10 @@ export async function page(view) {
     label: "Delete policy",
     words: () => ["policy", "remove", name],
     run: () =>
-      api(path("policies", name), { method: "DELETE", revision: policy.revision }).then(() =>
-        leave(`Policy ${name} deleted.`, "policies"),
-      ),
+      api(path("policies", name), { method: "DELETE", revision: policy.revision }).then(() => {
+        forgetDraft(name);
+        return leave(`Policy ${name} deleted.`, "policies");
+      }),
   }));
   return [
     title(
@@ -73,8 +75,8 @@ export async function page(view) {
   ];
 }
 
-/** @type {(view: PolicyView) => Child} */
-function rules({ query, policy: { name, text } }) {
+/** @type {(view: PolicyView) => Promise<Child>} */
+async function rules({ query, policy: { name, text } }) {
   const document = parseExactly(`${text}`.replace(/^\ufeff/, ""));
   const grants = async () => {
     const found = await api(address("grants", { ...pageOf(query), policy: name, revoked: false }));
@@ -84,7 +86,7 @@ function rules({ query, policy: { name, text } }) {
   };
   return [
     panel(document.description && line(foreign(document.description)), ruleTable(document)),
-    tryCall(name, () => `${text}`),
+    await tryCall(name, `${text}`),
     section("Grants that use it", later(grants())),
   ];
 }

@@ -123,10 +123,11 @@ export async function page({ query }) {
       missingNotice(await missingHistory(since)),
       dataTable(
         /** @type {Fields[]} */ (found.records),
-        isChanges ? CHANGE_COLUMNS : RECORD_COLUMNS,
+        isChanges ? changeColumns(await api("servers")) : RECORD_COLUMNS,
         none,
         {
           hasFilter: false,
+          isWhole: false,
           pageRows: ROWS,
         },
       ),
@@ -142,11 +143,21 @@ const TIME_COLUMN = [
   ({ index }) => index,
   ({ index, t }) => link(time(t) ?? number(index), "audit-log", { record: index }),
 ];
-/** @type {Column<Fields>[]} */
-const CHANGE_COLUMNS = [
+
+/** For roles and tools, a record's `name` is the role or tool, and `target` whose it is.
+ * @type {(record: Fields, servers: Api["Server"][]) => string} */
+function changeText({ action, name, target }, servers) {
+  const text = `${ACTIONS.get(action) ?? action} ${name || target}`;
+  if (action.startsWith("role_")) return `${text} for ${target}`;
+  if (!action.startsWith("tools_")) return text;
+  return `${text} on ${servers.find(({ id }) => id === target)?.name ?? target}`;
+}
+
+/** @type {(servers: Api["Server"][]) => Column<Fields>[]} */
+const changeColumns = (servers) => [
   TIME_COLUMN,
   ["Actor", ({ actor }) => actor],
-  ["Change", ({ action, name, target }) => `${ACTIONS.get(action) ?? action} ${name || target}`],
+  ["Change", (record) => changeText(record, servers)],
   ["Details", () => null, changedFields],
 ];
 /** @type {Column<Fields>[]} */

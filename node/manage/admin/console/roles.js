@@ -3,7 +3,7 @@
 import { dialogButton, flags, managed, refresh, shownOnce } from "./actions.js";
 import { api, may, path } from "./api.js";
 import { address, box, choice, field, foreign, line, link, names, time } from "./dom.js";
-import { panel, title } from "./layout.js";
+import { badge, panel, title } from "./layout.js";
 import { paged, pageOf } from "./paging.js";
 import { dataTable } from "./table.js";
 
@@ -86,7 +86,14 @@ export async function page({ query, me }) {
         ({ person: user, from_sso }) =>
           from_sso ? "SSO rules" : warning(user) ? "Configuration files" : "Assigned",
       ],
-      ["Expires", ({ expires }) => expires, ({ expires }) => time(expires)],
+      [
+        "Expires",
+        ({ expires }) => expires,
+        ({ expires }) => [
+          time(expires),
+          Date.parse(expires) < Date.now() && [" ", badge("unsure", "Expired")],
+        ],
+      ],
       ["", () => null, (holder) => isAdministrator && box("bar", changeButtons(holder, warning))],
     ],
     "No roles yet. Until then, only a node's admin.token can sign in.",

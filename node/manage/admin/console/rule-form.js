@@ -34,7 +34,11 @@ const required = (label, name, placeholder) => field(label, { name, placeholder,
 const allFields = () => [
   required("Argument", "argument", "amount"),
   select("Condition", "op", OPERATORS),
-  required("Value, or several with commas", "value", "100"),
+  required(
+    'Value, or several with commas. Digits are a number unless quoted, as in "1001"',
+    "value",
+    "100",
+  ),
   required("Set of known values", "set", "contacts"),
   select("Kind of value, for a new set", "set_kind", {
     email: "Email address",
@@ -115,6 +119,8 @@ export const addRuleButton = (name, area) =>
       run: async (values) => {
         const shared = values.kind === "known" ? (await api("sets")).sets : [];
         const draft = withRule(area.value, values, shared);
+        if (JSON.stringify(scalar(draft)) === JSON.stringify(scalar(area.value)))
+          throw new Error("The draft lists this tool already. To drop its rules, edit the text.");
         const [before, after] = [await errorsIn(name, area.value), await errorsIn(name, draft)];
         const added = after.find((error) => !before.includes(error));
         if (added) throw new Error(`The rule is invalid: ${added}.`);

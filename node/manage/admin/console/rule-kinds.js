@@ -7,6 +7,10 @@ import { parseExactly } from "./json.js";
 /** @typedef {import("./rules.js").PolicyDocument} PolicyDocument */
 /** @typedef {import("./rules.js").Rule} Rule */
 
+/** The operator that compares with several values in place of one.
+ * @type {Record<string, string>} */
+const LIST_OPERATORS = { eq: "in", neq: "not_in" };
+
 /** A number, `true`, `false` or a quoted string is read as JSON, and anything else as text.
  * @type {(text: string) => unknown} */
 export function scalar(text) {
@@ -43,12 +47,38 @@ function approval(values) {
   };
 }
 
-/** @type {(values: Values) => unknown} */
-function comparedValue({ kind, op, value }) {
+/** The values between commas. A comma between quotes is a part of its value.
+ * @type {(text: string) => string[]} */
+const listed = (text) =>
+  (text.match(/(?:"(?:[^"\\]|\\.)*"|[^,])+/g) ?? []).flatMap((value) => value.trim() || []);
+
+/** What `contains` looks for is text, even if it has only digits.
+ * @type {(value: string) => unknown} */
+const asText = (value) => (value.startsWith('"') ? scalar(value) : value);
+
+/** The conditions of each rule that a comparison needs. The conditions of one rule must all hold,
+ * and any of several rules that ask stops a call.
+ * @type {(values: Values) => Rule["conditions"][]} */
+function comparisons(values) {
+  const { kind, op, value } = values;
+  const path = pathOf(values);
   if (kind === "require" && /^not_(url_in|path_in)$/.test(op))
     throw new Error("This condition works only in a rule that asks for approval.");
-  if (op.endsWith("in")) return value.split(",").map(scalar);
-  return /regex$|contains$/.test(op) ? value : scalar(value);
+  if (op.endsWith("regex")) return [[{ path, op, value }]];
+  const all = listed(value);
+  if (!all.length) throw new Error("Enter a value.");
+  const listOp = op.endsWith("in") ? op : all.length > 1 && LIST_OPERATORS[op];
+  if (listOp) return [[{ path, op: listOp, value: all.map(scalar) }]];
+  const each = all.map((one) => ({
+    path,
+    op,
+    value: (op.endsWith("contains") ? asText : scalar)(one),
+  }));
+  if (each.length === 1 || op === "not_contains") return [each];
+  if (op === "contains" && asks(values)) return each.map((one) => [one]);
+  throw new Error(
+    "This condition takes one value here. Put a text with a comma in double quotes, and write a number without commas.",
+  );
 }
 
 /** What a call must meet under `require`, or what stops it in a rule that asks.
@@ -69,10 +99,8 @@ function conditions(values) {
       return [{ path, op: `${not}shell`, value: { commands: lines(commands), read: ["."] } }];
     case "group":
       return [{ path: "user.groups", op: `${not}contains`, value: group.trim() }];
-    case "self":
-      return [{ path, op: "eq", value_from: "user.name" }];
     default:
-      return [{ path, op: values.op, value: comparedValue(values) }];
+      return [{ path, op: "eq", value_from: "user.name" }];
   }
 }
 
@@ -99,8 +127,13 @@ function toolWithRule({ deny, ...rules }, values, draft) {
   if (values.kind === "limit" || values.kind === "budget")
     return { ...rules, limits: [...(rules.limits ?? []), limit(values, draft)] };
   const list = asks(values) ? "deny_if" : "require";
-  const rule = { conditions: conditions(values), ...approval(values), on_deny };
-  return { ...rules, [list]: [...(rules[list] ?? []), rule] };
+  const compares = values.kind === "require" || values.kind === "ask";
+  const added = (compares ? comparisons(values) : [conditions(values)]).map((all) => ({
+    conditions: all,
+    ...approval(values),
+    on_deny,
+  }));
+  return { ...rules, [list]: [...(rules[list] ?? []), ...added] };
 }
 
 /** A rule for known values needs its set declared. `shared` are the sets of administrators.

@@ -1,6 +1,6 @@
 // The results of the header's search field.
 
-import { api, centralApi } from "./api.js";
+import { api, centralApi, ifMissing, path } from "./api.js";
 import { address, foreign, line, link, section } from "./dom.js";
 import { title } from "./layout.js";
 import { dataTable } from "./table.js";
@@ -21,6 +21,10 @@ export async function page({ query }) {
     ...results("Policy", "policies", policies),
     ...results("User", "users", users?.items ?? []),
   ].filter(({ name }) => name.toLowerCase().includes(wanted.toLowerCase()));
+  if (/^usr_\w+$/.test(wanted)) {
+    const user = await centralApi(path("owners", wanted), undefined).catch(ifMissing);
+    if (user) found.push({ kind: "User", page: "users", name: user.name });
+  }
   found.push(
     ...results(
       "Grant",
@@ -42,6 +46,8 @@ export async function page({ query }) {
         { hasFilter: false },
       ),
       users?.after && line(link("All matching users", "users", { find: wanted })),
+      /^[a-z\d]{6,}$/.test(wanted) &&
+        line(link("Open the approval request with this ID", "approvals", { id: wanted })),
       usage.after && line(link("All matching grants", "grants", { find: wanted })),
     ),
     section(

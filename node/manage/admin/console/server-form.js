@@ -1,7 +1,7 @@
 // The fields of a server's connection, for adding and editing it.
 
 import { flags } from "./actions.js";
-import { api, ifMissing, Pending, path } from "./api.js";
+import { api, ifMissing, Pending, path, Refusal } from "./api.js";
 import { box, checkbox, choice, details, field, lines, textField } from "./dom.js";
 import { sandboxFields, sandboxOf, sandboxWords } from "./server-sandbox.js";
 
@@ -175,12 +175,27 @@ export function serverWords({ name, transport, url, secret, on_change, ...texts 
  * @type {{server: string, value: string, reference: string} | undefined} */
 let stored;
 
+/** The node refuses an invalid name of a server, and that should be the error that the user sees.
+ * @type {(server: string) => string} */
+const secretName = (server) => `${server.replace(/[^\w.-]/g, "-")}-authorization`;
+
+/** Removes a credential that this form has stored for the server, unless something uses it.
+ * @type {(server: string, reference?: string) => Promise<void>} */
+async function removeUnused(server, reference) {
+  if (!reference?.startsWith(`stored:${secretName(server)}`)) return;
+  const route = path("credentials", reference.slice("stored:".length));
+  const credential = await api(route).catch(ifMissing);
+  if (!credential || credential.used_by) return;
+  if (stored?.reference === reference) stored = undefined;
+  await api(route, { method: "DELETE" });
+}
+
 /** Stores the secret under a name that is free, so that no other server's credential is replaced.
  * @type {(server: string, value: string) => Promise<string>} */
 async function storeSecret(server, value) {
   if (stored?.server === server && stored.value === value) return stored.reference;
   for (let attempt = 1; ; attempt++) {
-    const name = `${server}-authorization${attempt > 1 ? `-${attempt}` : ""}`;
+    const name = `${secretName(server)}${attempt > 1 ? `-${attempt}` : ""}`;
     if (await api(path("credentials", name)).catch(ifMissing)) continue;
     const reference = `stored:${name}`;
     await api(path("credentials", name), { method: "PUT", body: { value } }).catch((error) => {
@@ -223,12 +238,29 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
   }
   const body = {
     name,
-    on_change: /** @type {Api["ServerNew"]["on_change"]} */ (on_change),
+    // It has no revision, so an unchanged value could undo another administrator's change.
+    on_change: /** @type {Api["ServerNew"]["on_change"]} */ (
+      on_change === server?.on_change ? undefined : on_change
+    ),
     state: stateOf(texts, server),
     timeout: texts.timeout,
     ...connection,
   };
-  return server
+  const saving = server
     ? api(path("servers", name), { method: "PUT", body, revision: server.revision })
     : api("servers", { body });
+  if (!secret || transport === "stdio") return saving;
+  const saved = await saving.catch(async (error) => {
+    // After a lost response or with a pending change, the server may still get the credential.
+    if (error instanceof Refusal) await removeUnused(name, stored?.reference).catch(() => {});
+    throw error;
+  });
+  const former = server?.headers.find((one) => one.name.toLowerCase() === "authorization");
+  await removeUnused(name, former?.from).catch(({ message }) => {
+    saved.warnings = [
+      ...(saved.warnings ?? []),
+      `its former credential is still stored: ${message}`,
+    ];
+  });
+  return saved;
 }

@@ -156,9 +156,13 @@ const connectionTest = (name) =>
     label: "Test connection",
     run: async () => {
       const { warnings = [], tools } = await api(path("servers", name, "test"), { body: {} });
+      // The test may have found changed tools, so the whole page is drawn again.
       return warnings.length
-        ? warnings.map((one) => notice("unsure", prose(one)))
-        : notice("allow", `The server responded and has ${counted(tools, "tool")}.`);
+        ? refresh(
+            warnings.map((one) => box("", prose(one))),
+            "unsure",
+          )
+        : refresh(`The server responded and has ${counted(tools, "tool")}.`);
     },
   });
 

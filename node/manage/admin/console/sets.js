@@ -1,8 +1,19 @@
 // The Known values page: the shared sets, or those of a user or grant.
 
 import { allManaged, dialogButton, filters, flags, refresh } from "./actions.js";
-import { api, ifMissing, may, path } from "./api.js";
-import { address, choice, counted, field, foreign, line, link, textField, time } from "./dom.js";
+import { api, ifMissing, may, path, Refusal } from "./api.js";
+import {
+  address,
+  choice,
+  counted,
+  field,
+  foreign,
+  line,
+  link,
+  problem,
+  textField,
+  time,
+} from "./dom.js";
 import { card, notice, panel, title } from "./layout.js";
 import { dataTable } from "./table.js";
 
@@ -19,7 +30,18 @@ const KINDS = {
 /** @type {Page} */
 export async function page({ query: { name, user, grant }, me }) {
   const holder = { user, grant };
-  const { sets, supplied_percent } = await api(address("sets", holder));
+  const search = filters(
+    "sets",
+    "Search",
+    field("User", { name: "user", value: user ?? "" }),
+    field("Grant", { name: "grant", value: grant ?? "" }),
+  );
+  const found = await api(address("sets", holder)).catch((error) => {
+    if (error instanceof Refusal && (user || grant)) return error;
+    throw error;
+  });
+  if (found instanceof Refusal) return [title("Known values"), panel(search, problem(found))];
+  const { sets, supplied_percent } = found;
   const [maySee, mayChange] = [may(me, "approver"), may(me, "administrator")];
   const uses = sets.find((set) => set.name === name)?.used_for ?? [];
   return [
@@ -35,12 +57,7 @@ export async function page({ query: { name, user, grant }, me }) {
         `The filter of supplied values is ${supplied_percent}% full, so results ${supplied_percent === 100 ? "add no" : "fail to add some"} values. See tollbook set reset.`,
       ),
     panel(
-      filters(
-        "sets",
-        "Search",
-        field("User", { name: "user", value: user ?? "" }),
-        field("Grant", { name: "grant", value: grant ?? "" }),
-      ),
+      search,
       dataTable(
         sets,
         [
@@ -54,7 +71,9 @@ export async function page({ query: { name, user, grant }, me }) {
           ["Values", ({ count }) => count],
           ["Policies", ({ policies }) => policies.join(", ") || "None"],
         ],
-        "No sets yet.",
+        user || grant
+          ? "No sets yet."
+          : "No shared sets yet. Search for a user to see and add to theirs.",
       ),
     ),
     name && maySee && (await valueCard(holder, name, mayChange, uses)),

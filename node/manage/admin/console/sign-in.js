@@ -1,6 +1,6 @@
 // The sign-in dialog. It opens over the current page, so unsaved input is preserved.
 
-import { action, command } from "./actions.js";
+import { action, command, secretsDismissed } from "./actions.js";
 import { api, isConsole } from "./api.js";
 import { address, el, field, line, problem } from "./dom.js";
 
@@ -35,14 +35,16 @@ async function signInWithSso(ssoUrl) {
  * @type {(why: string) => Promise<void>} */
 export async function ask(why) {
   const { people: ssoUrl, has_provider } = await api("session");
+  // Rotating one's own token ends the session, and the new token is needed to sign in again.
+  await secretsDismissed();
   const byToken = action({
     label: "Sign in",
     fields: field("Your token", { name: "token", type: "password", required: true, size: 48 }),
     run: async ({ token }) => {
-      dispatchEvent(
-        new CustomEvent("signed-in", { detail: await api("session", { body: { token } }) }),
-      );
-      dialog.close("done");
+      const detail = await api("session", { body: { token } });
+      // For another user the page is loaded anew, and no waiting request is sent again.
+      if (dispatchEvent(new CustomEvent("signed-in", { detail, cancelable: true })))
+        dialog.close("done");
       return null;
     },
   });

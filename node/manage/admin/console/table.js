@@ -12,14 +12,15 @@ const FILTER_FROM = 8;
  * @param {T[]} items
  * @param {Column<T>[]} columns one without a heading holds actions
  * @param {Child} none what to say if there are no items
- * @param {{hasFilter?: boolean, pageRows?: number}} [options]
+ * @param {{hasFilter?: boolean, pageRows?: number, isWhole?: boolean}} [options] a part of a list
+ *   cannot be sorted
  * @returns {Child}
  */
 export function dataTable(
   items,
   columns,
   none,
-  { hasFilter = items.length >= FILTER_FROM, pageRows = 25 } = {},
+  { hasFilter = items.length >= FILTER_FROM, pageRows = 25, isWhole = true } = {},
 ) {
   if (!items.length) return empty(none);
   const [body, footer] = [el("tbody"), box("bar pager")];
@@ -71,7 +72,8 @@ export function dataTable(
       sorted = items.toSorted((one, two) => sign * compare(value(one), value(two)));
       draw(0);
     };
-    const head = el("th", {}, name ? button(name, sort) : span("spoken", "Actions"));
+    const label = isWhole ? button(name, sort) : name;
+    const head = el("th", {}, name ? label : span("spoken", "Actions"));
     return head;
   });
   const filter = field("Filter", { type: "search" });

@@ -17,10 +17,12 @@ export async function page({ me }) {
       field("Description (optional)", { name: "description" }),
     ],
     words: ({ name, ...rest }) => ["team", "add", name || "NAME", ...flags(rest)],
-    run: ({ name, description }) =>
-      api(path("teams", name), { method: "PUT", body: { description } }).then(() =>
-        refresh("Team created."),
-      ),
+    run: async ({ name, description }) => {
+      if ((await api("teams")).some((team) => team.name === name))
+        throw new Error(`A team named ${name} exists already. Choose another name.`);
+      await api(path("teams", name), { method: "PUT", body: { description } });
+      return refresh("Team created.");
+    },
   }));
   return [
     title("Teams", "A team manages its own servers, policies and credentials."),

@@ -2,7 +2,7 @@
 
 import { action } from "./actions.js";
 import { api, path } from "./api.js";
-import { box, el, field, foreign, line, section, span } from "./dom.js";
+import { box, choice, el, field, fill, foreign, line, section, span } from "./dom.js";
 import { badge } from "./layout.js";
 
 /** @type {Record<string, [Tone, string]>} */
@@ -10,6 +10,7 @@ const DECISIONS = {
   allow: ["neutral", "Allowed"],
   deny: ["deny", "Denied"],
   ask: ["ask", "Needs approval"],
+  unknown: ["unsure", "Unknown: the caller, the time or an external check decides"],
 };
 
 /** @type {(trace: Api["CallTrace"]) => Child} */
@@ -40,23 +41,38 @@ const shown = ({ decision, rule, message, steps }) => [
   ),
 ];
 
-/** @type {(name: string, text: () => string) => Child} */
-export const tryCall = (name, text) =>
-  section(
+/** `policy` is its text, or the editor that has it.
+ * @type {(name: string, policy: string | HTMLTextAreaElement) => Promise<Child>} */
+export async function tryCall(name, policy) {
+  const servers = (await api("servers")).map((server) => server.name);
+  const outdated = box("unsure");
+  let hasResult = false;
+  const form = action({
+    label: "Evaluate",
+    fields: [
+      choice("Server", servers, { name: "server" }),
+      field("Tool name", { name: "tool", required: true }),
+      field("Arguments as JSON", { name: "arguments", value: "{}", size: 36, required: true }),
+    ],
+    run: async ({ server, tool, arguments: given }) => {
+      const text = typeof policy === "string" ? policy : policy.value;
+      const body = { server, tool, arguments: given, policy: text };
+      fill(outdated);
+      hasResult = true;
+      return shown(await api(path("policies", name, "trace"), { body }));
+    },
+  });
+  const markOutdated = () =>
+    fill(outdated, hasResult && "◆ The call or the draft has changed since this result.");
+  form.addEventListener("input", markOutdated);
+  if (typeof policy !== "string") policy.addEventListener("input", markOutdated);
+  return section(
     "Try a call",
     box(
       "faint",
-      "Nothing is sent or recorded. All counters are taken as zero, and all sets as empty.",
+      "Nothing is sent or recorded. Locks are left out. All counters are taken as zero, and all marks and sets as empty.",
     ),
-    action({
-      label: "Evaluate",
-      fields: [
-        field("Tool name", { name: "tool", required: true }),
-        field("Arguments as JSON", { name: "arguments", value: "{}", size: 36, required: true }),
-      ],
-      run: (values) =>
-        api(path("policies", name, "trace"), {
-          body: { tool: values.tool, arguments: values.arguments, policy: text() },
-        }).then(shown),
-    }),
+    outdated,
+    form,
   );
+}

@@ -98,7 +98,7 @@ async function oneUser(asked, me, signal) {
       section("Personal credentials", credentialTable(user.credentials, me)),
     labelCounters(name, user.seen, me),
     recent("calls", { user: id ?? name }, signal),
-    recent("denials", { user: id ?? name, decision: "deny" }, signal),
+    recent("denials", { user: id ?? name, decision: "deny_only" }, signal),
   ];
 }
 

@@ -81,7 +81,8 @@ const report = () =>
       ...Object.entries(values).map(([flag, value]) => value && `--${flag}=${value}`),
     ],
     run: async (values) => {
-      // A download cannot ask for a sign-in.
+      // A download can neither show the node's error nor ask for a sign-in.
+      if (values.to && values.from > values.to) throw new Error("From must not be after To.");
       await api("me");
       el("a", { href: address(`${BASE}audit/report`, values), download: "" }).click();
       return "The download starts when the node has verified the audit log.";

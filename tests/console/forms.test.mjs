@@ -1,0 +1,152 @@
+// Forms change what the user meant, once, and lose no secret.
+
+import assert from "node:assert/strict";
+import { after, afterEach, test } from "node:test";
+import { buttonAt, faults, follow, go, launch, open, press, sees, submit } from "./browser.mjs";
+import { Fixture } from "./fixture.mjs";
+
+const [browser, fixture] = await Promise.all([launch(), new Fixture().setUp()]);
+after(() => Promise.all([browser.close(), fixture.remove()]));
+afterEach(() => assert.deepEqual(faults.splice(0), []));
+const page = await open(browser, await fixture.command("console --print"));
+await sees(page, "Needs attention");
+
+/** @type {(line: string) => Promise<Record<string, string> & {name: string}[]>} */
+const json = async (line) => JSON.parse(await fixture.command(`${line} --output json`));
+const credentials = async () => (await json("credential list")).map(({ name }) => name);
+
+/** @type {(user: string, role: string) => Promise<import("./browser.mjs").Page>} */
+async function signedIn(user, role) {
+  const token = await fixture.command(`role add ${user} --role ${role}`);
+  const tab = await open(browser, fixture.urls.admin);
+  await tab.getByLabel("Your token").fill(token);
+  await press(tab, "Sign in");
+  await sees(tab, "Needs attention");
+  return tab;
+}
+
+test("a server keeps one credential, and a refused server leaves none", async () => {
+  await go(page, "add-server");
+  await page.getByLabel("Name", { exact: true }).fill("shop");
+  await page.getByLabel("URL").fill(fixture.urls.shop);
+  await page.getByLabel("Authorization header").fill("Bearer first");
+  await press(page, "Add and test connection");
+  await sees(page, /already|another server/i);
+  assert.deepEqual(await credentials(), []);
+
+  await page.getByLabel("Name", { exact: true }).fill("crm");
+  await press(page, "Add and test connection");
+  await sees(page, "Connected.");
+  await go(page, "servers?name=crm");
+  await submit(page, "Edit", { "Authorization header": "Bearer second" });
+  await sees(page, "Server saved.");
+  assert.equal(fixture.authorization, "Bearer second");
+  const [only, ...spare] = await credentials();
+  assert.deepEqual(spare, []);
+
+  await go(page, "credentials");
+  await buttonAt(page, only, "Replace").click();
+  await sees(page, /It is used by .*crm/);
+  await press(page, "Cancel");
+});
+
+test("editing a server keeps another administrator's change", async () => {
+  await fixture.command("server set crm --on-change note");
+  await go(page, "servers?name=crm");
+  await fixture.command("server set crm --on-change hold");
+  await submit(page, "Edit", { Timeout: "30s" });
+  await sees(page, "Server saved.");
+  assert.equal((await json("server show crm")).on_change, "hold");
+});
+
+test("the wizard applies what is on screen, and creates its grant once", async () => {
+  await go(page, "add-server?name=crm");
+  await page.getByText("Adjust this policy").click();
+  await page.getByLabel("Allow only tools that read").check();
+  await press(page, "Apply recommended policy");
+  await sees(page, "Select Generate again.");
+  await press(page, "Generate again");
+  await page.waitForURL(/read_only/);
+  await sees(page, "Denied");
+  await press(page, "Apply recommended policy");
+  await page.getByLabel("Grant name").fill("once");
+  await page.getByLabel("User (optional)").fill("pat");
+  await press(page, "Create grant");
+  await sees(page, "Grant once created.");
+  await page
+    .locator("main form")
+    .evaluate((/** @type {HTMLFormElement} */ it) => it.requestSubmit());
+  assert.equal(await page.locator(".secret").count(), 1);
+
+  await go(page, "add-server?name=crm");
+  await press(page, "Apply recommended policy");
+  await press(page, "Review the update");
+  await sees(page, "Review and apply");
+});
+
+test("a guardrail that denies other tools needs a confirmation, and a new one allows them", async () => {
+  await go(page, "policies");
+  await press(page, "Attach guardrail");
+  await page.getByLabel("Policy", { exact: true }).fill("refunds");
+  await page.getByLabel("All servers").check();
+  await press(page, "Save guardrail");
+  await sees(page, "denies every tool that it does not list");
+  await press(page, "Cancel");
+  await submit(page, "New policy", { "Policy name": "rail", Use: "guardrail" });
+  assert.match(await page.getByLabel("Policy text").inputValue(), /"default": "allow"/);
+});
+
+test("extending never shortens a grant, however the time is written", async () => {
+  const { expires } = await json("grant show billing-bot");
+  for (const time of ["1w", "2 days"]) {
+    await go(page, "grants?name=billing-bot");
+    await submit(page, "Extend", { "Valid from now for": time });
+    await sees(page, "That would shorten the grant");
+  }
+  assert.equal((await json("grant show billing-bot")).expires, expires);
+});
+
+test("adding a team never overwrites one", async () => {
+  await fixture.command("team add payments --description Cards");
+  await go(page, "teams");
+  await submit(page, "Add team", { "Team name": "payments" });
+  await sees(page, "exists already");
+  assert.match(await fixture.command("team list"), /Cards/);
+});
+
+test("one's own new token stays until it is dismissed, and another user starts anew", async () => {
+  const tab = await signedIn("olga", "administrator");
+  await go(tab, "roles");
+  await submit(tab, buttonAt(tab, "olga", "Rotate token"));
+  await tab.keyboard.press("Escape");
+  const refused = tab.waitForResponse((response) => response.status() === 401);
+  await tab.evaluate(() => dispatchEvent(new Event("hashchange")));
+  await refused;
+  await press(tab, "Copy token");
+  assert.equal(await tab.getByLabel("Your token").count(), 0);
+  await press(tab, "Done");
+
+  await tab.getByLabel("Your token").fill(await fixture.command("role add rita --role reader"));
+  await Promise.all([tab.waitForEvent("load"), press(tab, "Sign in")]);
+  await sees(tab, "rita, reader");
+  await go(tab, "audit-log?view=changes");
+  await sees(tab, "Assigned role reader for rita");
+  await sees(tab, "Set tool pinning to hold on crm");
+});
+
+test("pending calls appear by themselves, and Cancel stops a batch", async () => {
+  const tab = await signedIn("ben", "approver");
+  await go(tab, "approvals");
+  for (const account of ["a", "b", "c"]) await fixture.call("close_account", { account });
+  await sees(tab, "3 requests are pending approval.");
+  await follow(tab, "Review all pending calls");
+  await tab.getByLabel("Select all").check();
+
+  const cancelled = Promise.withResolvers();
+  await tab.route("**/give", (route) => cancelled.promise.then(() => route.continue()));
+  await press(tab, "Approve selected");
+  await press(tab, "Approve 3 calls once");
+  await press(tab, "Cancel");
+  cancelled.resolve(null);
+  await sees(tab, "1 call approved. You cancelled, so 2 calls are still pending.");
+});
