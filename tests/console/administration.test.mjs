@@ -75,7 +75,7 @@ test("from an empty node to a call that needs approval", async () => {
   await audit(page);
   await press(page, "Apply recommended policy");
   await page.getByLabel("Grant name").fill("bot");
-  await page.getByLabel("User").fill("pat");
+  await page.getByLabel("User (optional)").fill("pat");
   await press(page, "Create grant");
   await sees(page, "mcpServers");
   await audit(page);

@@ -46,7 +46,7 @@ test("a plan shows the policies that it adds or gives to a grant", async () => {
   const pay = { require: [{ conditions: [{ path: "args.to", op: "eq", value }] }] };
   const files = {
     policies: { wide: { document: { version: "1", tools: { pay } } } },
-    grants: { bot: { server: "shop", policy: "refunds" } },
+    grants: { bot: { server: "shop", policy: "refunds", owner: "pat" } },
   };
   const shown = await review(`apply ${fixture.file("files.json", JSON.stringify(files))}`);
   assert.ok(shown.includes(value), shown);

@@ -70,11 +70,13 @@ export async function submit(page, opener, values = {}) {
   await send.waitFor();
   for (const [label, value] of Object.entries(values)) {
     const input = dialog.getByLabel(new RegExp(`^${label}`)).first();
-    const isList = await input.evaluate((one) => one instanceof HTMLSelectElement);
-    await (isList ? input.selectOption(value) : input.fill(value));
+    const type = await input.evaluate((/** @type {HTMLInputElement} */ one) => one.type);
+    if (type === "checkbox") await input.check();
+    else await (type === "select-one" ? input.selectOption(value) : input.fill(value));
   }
   await dialog.getByLabel("Loading", { exact: true }).first().waitFor({ state: "detached" });
-  for (const confirmation of await dialog.getByRole("checkbox").all()) await confirmation.check();
+  for (const confirmation of await dialog.locator("[type=checkbox]:required").all())
+    await confirmation.check();
   await send.click();
   // Until the node responds, the dialog covers the page, and text that is typed there is lost.
   await dialog.getByLabel("Waiting for the node").waitFor({ state: "detached" });

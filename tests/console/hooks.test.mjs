@@ -44,6 +44,7 @@ test("a hooks server gets the library's policy and a grant", async () => {
   await audit(page);
   await press(page, "Apply recommended policy");
   await page.getByLabel("Grant name").fill("laptop");
+  await page.getByLabel("Isolated").check();
   await press(page, "Create grant");
   await sees(page, "It has no user");
   await sees(page, "--managed");

@@ -104,7 +104,8 @@ test("a call's page locks its grant, user, tool or server", async () => {
 
 test("a call to one server of a grant locks the whole grant", async () => {
   await fixture.command(`server add desk --url ${fixture.urls.shop}`);
-  const create = "grant create both --server shop=refunds --server desk=refunds --output json";
+  const create =
+    "grant create both --server shop=refunds --server desk=refunds --isolated --output json";
   const { token, address } = JSON.parse(await fixture.command(create));
   fixture.grants.both = { token, endpoint: address };
   assert.match(await fixture.call("desk_list_charges", {}, "both"), /Done/);

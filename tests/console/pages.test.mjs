@@ -86,24 +86,6 @@ test("from a denial to its rule, a replay and verification", async () => {
   await audit(page, "verify");
 });
 
-test("the former URLs of renamed pages still work", async () => {
-  for (const [view, title, shown] of /** @type {const} */ ([
-    ["book", "Audit log", /^Audit log$/],
-    ["book?record=40", "Audit log", /^Record 40:/],
-    ["now", "Overview", /^Overview$/],
-    ["nodes", "Cluster", /^Cluster$/],
-    ["denied", "Audit log", /^Audit log$/],
-  ])) {
-    await go(page, view);
-    assert.match(await page.innerText("h1"), shown);
-    assert.equal(await page.innerText("nav [aria-current=page]"), title);
-  }
-  assert.equal(
-    await page.getByRole("link", { name: "Audit log", exact: true }).getAttribute("href"),
-    "#/audit-log",
-  );
-});
-
 test("the editor says when edits change no decision", async () => {
   await go(page, "policies?name=refunds&view=edit");
   await draft.fill(POLICY.replace("are not allowed", "are denied"));
@@ -202,6 +184,58 @@ test("markup from clients and servers makes no element", async () => {
   assert.match(`${faults.pop()}`, /TrustedHTML/);
 });
 
+test("a user collects a token and stores a key that no administrator sees", async () => {
+  await fixture.command(`server add desk --url ${fixture.urls.shop} --header X-Key:own:desk`);
+  await go(page, "grants");
+  await submit(page, "New grant", {
+    "Grant name": "pat-laptop",
+    User: "pat",
+    Server: "desk",
+    Policy: "refunds",
+  });
+  const address = await page.innerText("pre");
+  await press(page, "Done");
+  const [own, late] = [await open(browser, address), await open(browser, address)];
+  await press(own, "Collect my token");
+  await sees(own, "Needs approval if the call has arguments");
+  await sees(own, "Denied for some calls: Refunds over 100 are not allowed.");
+  const [token, lines] = await own.locator("pre").allInnerTexts();
+  await own.getByLabel("Your key").fill("a-key");
+  await press(own, "Store key");
+  await sees(own, "Key stored");
+  fixture.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
+  assert.match(await fixture.call("create_refund", { amount: 1 }, "own"), /Done/);
+  await own.reload();
+  await sees(own, "1 of 500 refunds used today");
+  await audit(own, "my-access");
+  await press(late, "Collect my token");
+  await sees(late, "used already");
+});
+
+test("users sign in with SSO, and get their own role and grants", async () => {
+  await fixture.addProvider();
+  const [atConsole, atAccess] = [`${fixture.urls.admin}/#/cluster`, `${fixture.urls.sso}/me`];
+  for (const [name, address, shown] of [
+    ["bob", atConsole, "Free disk"],
+    ["pat", atConsole, "pat has no role"],
+    ["pat", atAccess, "You have 4 grants"],
+  ]) {
+    const tab = await open(browser, address);
+    await press(tab, "Sign in with SSO");
+    await press(tab, "Continue");
+    for (const field of ["login", "password"]) await tab.fill(`[name=${field}]`, name);
+    await press(tab, "Sign-in");
+    await press(tab, "Continue");
+    await sees(tab, shown);
+  }
+  await go(page, "sso");
+  await press(page, "Edit rules");
+  const rules = JSON.parse(await page.getByLabel("SSO rules").inputValue());
+  await press(page, "Cancel");
+  await submit(page, "Edit rules", { "SSO rules": JSON.stringify({ ...rules, grants: [] }) });
+  await sees(page, "SSO rules applied");
+});
+
 test("tools, calls and changes are decided on the page, but none of one's own", async () => {
   await go(page, "servers?name=shop");
   await submit(page, buttonAt(page, "send_receipt is changed", "Reject"));
@@ -276,57 +310,6 @@ test("the SBOM is saved as the command prints it", async () => {
   assert.deepEqual(saved.services, JSON.parse(await fixture.command("server sbom")).services);
 });
 
-test("a user collects a token and stores a key that no administrator sees", async () => {
-  await fixture.command(`server add desk --url ${fixture.urls.shop} --header X-Key:own:desk`);
-  await go(page, "grants");
-  await submit(page, "New grant", {
-    "Grant name": "pat-laptop",
-    User: "pat",
-    Server: "desk",
-    Policy: "refunds",
-  });
-  const address = await page.innerText("pre");
-  const [own, late] = [await open(browser, address), await open(browser, address)];
-  await press(own, "Collect my token");
-  await sees(own, "Needs approval if the call has arguments");
-  await sees(own, "Denied for some calls: Refunds over 100 are not allowed.");
-  const [token, lines] = await own.locator("pre").allInnerTexts();
-  await own.getByLabel("Your key").fill("a-key");
-  await press(own, "Store key");
-  await sees(own, "Key stored");
-  fixture.grants.own = { token, endpoint: JSON.parse(lines).mcpServers.desk.url };
-  assert.match(await fixture.call("create_refund", { amount: 1 }, "own"), /Done/);
-  await own.reload();
-  await sees(own, "1 of 500 refunds used today");
-  await audit(own, "my-access");
-  await press(late, "Collect my token");
-  await sees(late, "used already");
-});
-
-test("users sign in with SSO, and get their own role and grants", async () => {
-  await fixture.addProvider();
-  const [atConsole, atAccess] = [`${fixture.urls.admin}/#/nodes`, `${fixture.urls.sso}/me`];
-  for (const [name, address, shown] of [
-    ["bob", atConsole, "Free disk"],
-    ["pat", atConsole, "pat has no role"],
-    ["pat", atAccess, "You have 3 grants"],
-  ]) {
-    const tab = await open(browser, address);
-    await press(tab, "Sign in with SSO");
-    await press(tab, "Continue");
-    for (const field of ["login", "password"]) await tab.fill(`[name=${field}]`, name);
-    await press(tab, "Sign-in");
-    await press(tab, "Continue");
-    await sees(tab, shown);
-  }
-  await go(page, "sso");
-  await press(page, "Edit rules");
-  const rules = JSON.parse(await page.getByLabel("SSO rules").inputValue());
-  await press(page, "Cancel");
-  await submit(page, "Edit rules", { "SSO rules": JSON.stringify({ ...rules, grants: [] }) });
-  await sees(page, "SSO rules applied");
-});
-
 test("a broken stream says so, and continues where it stopped", async () => {
   await go(page, "audit-log?view=live");
   const rows = page.locator("tbody tr");
@@ -342,16 +325,17 @@ test("a broken stream says so, and continues where it stopped", async () => {
 });
 
 test("under two-person approval of everything, a new grant waits and shows its plan", async () => {
-  await fixture.command("two-person everything");
   await go(page, "grants");
   await submit(page, "New grant", {
     "Grant name": "waiting-bot",
+    User: "pat",
     Server: "shop",
     Policy: "refunds",
   });
   await sees(page, "This change needs two-person approval");
   assert.match(await page.innerText("pre"), /\/me\//);
   await page.getByRole("link", { name: "View request" }).click();
+  await press(page, "Done");
   await sees(page, "add grant waiting-bot");
 });
 

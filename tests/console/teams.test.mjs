@@ -80,12 +80,13 @@ test("a central administrator creates a team, moves its objects and attaches a g
   const guardrail = { version: "1", default: "allow", hide: ["close_account"] };
   await fixture.command(`policy apply keep ${fixture.file("g.json", JSON.stringify(guardrail))}`);
   await go(central, "policies");
-  await submit(central, "Attach guardrail", { Policy: "keep" });
+  await submit(central, "Attach guardrail", { Policy: "keep", "All servers": "on" });
   await press(central, "Done");
   await sees(central, "All servers");
   await audit(central);
   const rules = JSON.parse(readFileSync(`${fixture.home}/sign-in.json`, "utf8"));
   rules.roles = [{ role: "administrator", team: "payments", owners: ["tina"] }];
+  rules.team_groups = { payments: ["*"] };
   await go(central, "sso");
   await submit(central, "Edit rules", { "SSO rules": JSON.stringify(rules) });
   await sees(central, "SSO rules applied.");

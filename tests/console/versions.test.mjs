@@ -50,11 +50,12 @@ test("the list shows the current version, and the server's page its history, as 
 });
 
 test("a stdio server's page shows its denied connections", async () => {
-  const add = `server add local --network localhost:${port} --dir ${fixture.dir} --stdio`;
-  await run("tollbook", ...add.split(" "), "--", "bash", "-c", `echo >/dev/tcp/localhost/${port}`);
+  const add = `server add local --network api.example.com --dir ${fixture.dir} --stdio`;
+  await run("tollbook", ...add.split(" "), "--", "bash", "-c", "echo >/dev/tcp/other.invalid/443");
   const search = "audit search --kind connection";
-  while (!(await fixture.command(search)).includes("private_address"));
+  const deadline = Date.now() + 20_000;
+  while (!(await fixture.command(search)).includes("not_listed")) assert.ok(Date.now() < deadline);
   await go(page, "servers?name=local");
-  await sees(page, "Denied: private address");
+  await sees(page, "Denied: not listed");
   await audit(page);
 });
