@@ -11,10 +11,11 @@ use rustix::process::{Pid, Signal, kill_process};
 pub fn binary() -> PathBuf {
     let variables = ["TOLLBOOK_TEST_BINARY", "CARGO_BIN_EXE_tollbook"];
     let named = variables.into_iter().find_map(env::var_os);
-    // A test binary that was started without Cargo is in `deps`, below the built binaries.
+    // A test binary that was started without Cargo is somewhere below the built binaries.
     let built = || {
         let test = env::current_exe().unwrap();
-        test.parent().unwrap().with_file_name("tollbook")
+        let mut above = test.ancestors().map(|folder| folder.join("tollbook"));
+        above.find(|path| path.is_file()).expect("run `cargo build --bin tollbook` first")
     };
     named.map_or_else(built, PathBuf::from)
 }

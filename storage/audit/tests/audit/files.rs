@@ -19,9 +19,9 @@ use crate::audit_log::{AuditLog, ORIGIN, call_id, key, outcome_of};
 /// `node/auditor/verify`.
 pub(crate) fn verifier() -> Command {
     let test = std::env::current_exe().unwrap();
-    let executable = test.parent().unwrap().with_file_name("tollbook-verify");
-    assert!(executable.exists(), "run `cargo build --workspace --bin tollbook-verify` first");
-    Command::new(executable)
+    let mut above = test.ancestors().map(|folder| folder.join("tollbook-verify"));
+    let executable = above.find(|path| path.is_file());
+    Command::new(executable.expect("run `cargo build --workspace --bin tollbook-verify` first"))
 }
 
 /// A data directory that is deleted when dropped.
