@@ -345,7 +345,7 @@ impl Pair {
             pair.rule(n, n);
         }
         for n in 0..3 {
-            let owner = Some(0).filter(|_| n < 2);
+            let owner = (n < 2).then_some(0);
             pair.put(Put {
                 grant: n,
                 policy: Some(n % 2),
@@ -546,7 +546,7 @@ impl Pair {
             if token == grant.token {
                 return format!("put {revision} false");
             }
-            grant.former = Some((grant.token, until)).filter(|_| now < until);
+            grant.former = (now < until).then_some((grant.token, until));
             grant.token = token;
             grant.revision += 1;
             format!("put {} true", grant.revision)
