@@ -114,7 +114,7 @@ test("adding a team never overwrites one", async () => {
   assert.match(await fixture.command("team list"), /Cards/);
 });
 
-test("one's own new token stays until it is dismissed, and another user starts anew", async () => {
+test("one's own new token stays until it is dismissed, and another user gets a new page", async () => {
   const tab = await signedIn("olga", "administrator");
   await go(tab, "roles");
   await submit(tab, buttonAt(tab, "olga", "Rotate token"));

@@ -42,7 +42,7 @@ export async function ask(why) {
     fields: field("Your token", { name: "token", type: "password", required: true, size: 48 }),
     run: async ({ token }) => {
       const detail = await api("session", { body: { token } });
-      // For another user the page is loaded anew, and no waiting request is sent again.
+      // For another user the page is loaded again, and no waiting request is sent again.
       if (dispatchEvent(new CustomEvent("signed-in", { detail, cancelable: true })))
         dialog.close("done");
       return null;
