@@ -51,7 +51,7 @@ function readFrame(bytes) {
   must(beginsWith(bytes.subarray(end), hash), "frame");
   const view = new DataView(bytes.buffer, bytes.byteOffset);
   const records = [];
-  for (let at = HEADER_BYTES; at < end; ) {
+  for (let at = HEADER_BYTES; at < end;) {
     const length = view.getUint16(at);
     at += 2 + length;
     must(length > 0 && length <= 32768 && at <= end, "frame");
@@ -125,7 +125,7 @@ async function tiledRoot(files, start, width) {
   // A seal within the subtree's parent, and outside of the subtree itself, has it in its row.
   const tile = start - from;
   const least = start % (2 * width) ? start - width + 1 : start + width;
-  for (let [low, high] = [0, Math.floor(seams.size / SEAM_BYTES)]; low < high; ) {
+  for (let [low, high] = [0, Math.floor(seams.size / SEAM_BYTES)]; low < high;) {
     const middle = (low + high) >> 1;
     const row = await readBytes(seams, middle * SEAM_BYTES, (middle + 1) * SEAM_BYTES);
     const size = Number(new DataView(row.buffer).getBigUint64(0));
