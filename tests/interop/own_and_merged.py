@@ -339,11 +339,10 @@ class Side:
         return None
 
     def restart_gateway(self, _server: str, _pick: random.Random) -> object:
-        """No client notices. But only `/mcp/` loses its session with `web`, so the other side opens a new one too."""
+        """The sessions with `web` last. The process of `local` is lost, which refuses its next call."""
         self.node.stop()
         self.node.serve()
-        if not self.is_merged:
-            self.clients["web"].initialize()
+        self.call("local", "echo", {"message": "Are you there?"})
         return None
 
 
