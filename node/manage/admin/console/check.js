@@ -4,7 +4,7 @@ import { box, button, counted, el, facts, field, fill, line, number, problem } f
 
 /** @type {Record<string, [string, string]>} */
 const RESULTS = {
-  valid: ["allow", "✓ valid: nothing was changed since it was signed."],
+  valid: ["allow", "✓ valid: no record was changed since it was signed."],
   exceptions: ["allow", "✓ exceptions: the signed records are valid, with the warnings below."],
   tampered: [
     "deny",
@@ -77,6 +77,7 @@ function shownReport({ verdict, finding, summary }, { trust, known }, isOwnTrust
         "Your checkpoint": known
           ? "matches"
           : "none given, so anyone with the signing keys could have rewritten the whole log",
+        "Arguments and results": "not checked; tollbook-verify checks their files too",
         Skipped:
           members + records > 0 &&
           `${counted(members, "field")} and ${counted(records, "record")} from a newer version`,
