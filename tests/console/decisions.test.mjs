@@ -94,6 +94,10 @@ test("a group of denials has the calls behind its link, and no others", async ()
 test("a rule from the form holds for each of several values", async () => {
   await apply("refunds", { default: "deny", tools: { list_charges: {}, send_receipt: {} } });
   await go(page, "policies?name=refunds&view=edit");
+  const grouped = { Rule: "ask", Argument: "amount", Condition: "eq", Value: "1,000" };
+  await submit(page, "Add rule", { Tool: "list_charges", ...grouped });
+  await sees(page, "Write a number without commas");
+  await press(page, "Cancel");
   const other = { Rule: "require", Argument: "id", Condition: "neq", Value: "A1, A2," };
   await submit(page, "Add rule", { Tool: "list_charges", ...other });
   const words = { Rule: "ask", Argument: "body", Condition: "contains", Value: 'secret, "a, b"' };

@@ -65,6 +65,8 @@ function comparisons(values) {
   if (kind === "require" && /^not_(url_in|path_in)$/.test(op))
     throw new Error("This condition works only in a rule that asks for approval.");
   if (op.endsWith("regex")) return [[{ path, op, value }]];
+  if (/^\s*-?\d{1,3}(,\d{3})+(\.\d+)?\s*$/.test(value))
+    throw new Error("Write a number without commas, or put a space after each comma of a list.");
   const all = listed(value);
   if (!all.length) throw new Error("Enter a value.");
   const listOp = op.endsWith("in") ? op : all.length > 1 && LIST_OPERATORS[op];
