@@ -50,6 +50,18 @@ test("a server keeps one credential, and a refused server leaves none", async ()
   await press(page, "Cancel");
 });
 
+test("a credential that an administrator has named is never removed with a new secret", async () => {
+  const name = "hr-authorization-main";
+  await fixture.command(`credential set ${name} --from file:${fixture.file("key", "Bearer own")}`);
+  await fixture.command(
+    `server add hr --url ${fixture.urls.shop} --header Authorization:stored:${name}`,
+  );
+  await go(page, "servers?name=hr");
+  await submit(page, "Edit", { "Authorization header": "Bearer next" });
+  await sees(page, "Server saved.");
+  assert.ok((await credentials()).includes(name));
+});
+
 test("editing a server keeps another administrator's change", async () => {
   await fixture.command("server set crm --on-change note");
   await go(page, "servers?name=crm");

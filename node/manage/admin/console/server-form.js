@@ -45,7 +45,10 @@ export function serverFields(server) {
       autocomplete: "off",
       placeholder: "Bearer …",
     }),
-    box("faint", "The header is stored encrypted as a credential. Clients never see it."),
+    box(
+      "faint",
+      "The header is stored encrypted as a credential, in place of the former one. Clients never see it.",
+    ),
     checkbox("Send credentials to another machine without TLS", {
       name: "plain_http",
       checked: !!server?.plain_http,
@@ -182,7 +185,7 @@ const secretName = (server) => `${server.replace(/[^\w.-]/g, "-")}-authorization
 /** Removes a credential that this form has stored for the server, unless something uses it.
  * @type {(server: string, reference?: string) => Promise<void>} */
 async function removeUnused(server, reference) {
-  if (!reference?.startsWith(`stored:${secretName(server)}`)) return;
+  if (reference?.replace(/-\d+$/, "") !== `stored:${secretName(server)}`) return;
   const route = path("credentials", reference.slice("stored:".length));
   const credential = await api(route).catch(ifMissing);
   if (!credential || credential.used_by) return;
@@ -251,8 +254,9 @@ export async function saveServer({ name, transport, url, secret, on_change, ...t
     : api("servers", { body });
   if (!secret || transport === "stdio") return saving;
   const saved = await saving.catch(async (error) => {
-    // After a lost response or with a pending change, the server may still get the credential.
-    if (error instanceof Refusal) await removeUnused(name, stored?.reference).catch(() => {});
+    // Unless the request itself was refused, the server may still get the credential.
+    if (error instanceof Refusal && error.problem.status < 500)
+      await removeUnused(name, stored?.reference).catch(() => {});
     throw error;
   });
   const former = server?.headers.find((one) => one.name.toLowerCase() === "authorization");
