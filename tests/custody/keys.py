@@ -225,7 +225,8 @@ def check_backup(node: Node, trust: Path, keys: list[str]) -> None:
             data = file.read_bytes()
             expect(not any(secret in data for secret in secrets), f"{file} has a private key")
     addresses = [word for flag in ("--listen", "--admin", "--peer") for word in (flag, f"127.0.0.1:{free_port()}")]
-    run(node.binary, "backup", "restore", backup, "--dir", WORK / "restored", "--grants", "drop", *addresses)
+    flags = ["--grants", "drop", "--trust", str(trust), *addresses]
+    run(node.binary, "backup", "restore", backup, "--dir", WORK / "restored", *flags)
     expect((WORK / "restored/keys/log.key").read_text(), "the restored log has no key of its own")
 
 

@@ -160,7 +160,8 @@ def main(previous: str, binary: str, work: Path, stack: ExitStack) -> None:
 
     seal_key = (work / "node").rename(work / "former") / "keys/seal.key"
     listeners = ["--listen", node.data, "--admin", node.admin, "--peer", node.peer]
-    node.run("backup", "restore", work / "backup", "--grants", "keep", "--seal-key", seal_key, *listeners)
+    flags = ["--grants", "keep", "--trust-included", *listeners]
+    node.run("backup", "restore", work / "backup", "--seal-key", seal_key, *flags)
     node.configure(STDIO)
     node.serve(stack).run("lock", "remove", node.json("lock", "list")[0]["id"])
     check(node, tokens)

@@ -58,7 +58,7 @@ impl Archiving {
     fn run(&self, line: &str) -> (i32, String) {
         let line = line.replace("ARCHIVE", &self.folder.path().display().to_string());
         let mut words = Vec::from_iter(line.split_whitespace());
-        let is_check = ["verify", "drill", "recheck", "export"].contains(&words[1]);
+        let is_check = ["verify", "drill", "recheck", "export", "restore"].contains(&words[1]);
         if is_check && !words.contains(&"--trust") {
             words.push("--trust-included");
         }
@@ -117,7 +117,11 @@ impl Archiving {
             "archive restore --url {from} --grants keep --dir {dir} {key} --output json \
              --listen 127.0.0.1:0 --admin 127.0.0.1:0 --peer 127.0.0.1:0 {flags}"
         );
-        let output = run(&Vec::from_iter(line.split_whitespace()));
+        let mut words = Vec::from_iter(line.split_whitespace());
+        if !words.contains(&"--trust") {
+            words.push("--trust-included");
+        }
+        let output = run(&words);
         assert_eq!(code(&output), 0, "{output:?}");
         (Node::serve(&new), serde_json::from_slice(&output.stdout).unwrap())
     }

@@ -37,7 +37,7 @@ pub(crate) fn back_up(node: &Node) -> PathBuf {
 pub(crate) fn on_backup(verb: &str, backup: &Path, rest: &[&str]) -> Output {
     let mut command = tollbook();
     command.args(["backup", verb]).arg(backup).args(rest);
-    if verb == "verify" && !rest.contains(&"--trust") {
+    if matches!(verb, "verify" | "restore") && !rest.contains(&"--trust") {
         command.arg("--trust-included");
     }
     command.output().unwrap()
@@ -234,6 +234,14 @@ fn a_restore_starts_a_new_log_that_names_the_old_one() {
     let origin = node.json(&["cluster", "status"])["cluster"].clone();
     let at = |name: &str| node.dir.with_file_name(name);
     assert_refused(&restore(&backup, &at("unsaid"), &[]), 2, "TB-USAGE");
+    for source in [&["backup", "restore"][..], &["archive", "restore", "--url"]] {
+        let mut command = tollbook();
+        command.args(source).arg(&backup).args(["--grants", "keep", "--dir"]).arg(at("unproven"));
+        let unproven = command.args(Node::LISTENERS).output().unwrap();
+        assert_refused(&unproven, 2, "TB-USAGE");
+        assert!(text(&unproven.stderr).contains("cannot tell who signed"), "{unproven:?}");
+        assert!(!at("unproven").exists());
+    }
     let other = restore(&backup, &node.dir, &["--grants", "keep"]);
     assert_refused(&other, 2, "TB-DIR-NOT-EMPTY");
     for (grants, count) in [("keep", 1), ("drop", 0)] {

@@ -307,7 +307,7 @@ fn files_manage_destinations_and_a_restore_keeps_them() {
     let [backup, dir] = ["backup", "restored"].map(|name| fixture.home.path().join(name));
     fixture.run(&format!("backup create {}", backup.display()), 0);
     let mut restore = tollbook();
-    restore.args(["backup", "restore"]).arg(&backup).arg("--dir").arg(&dir);
+    restore.args(["backup", "restore", "--trust-included"]).arg(&backup).arg("--dir").arg(&dir);
     restore
         .args(["--grants", "keep", "--seal-key"])
         .arg(fixture.nodes[0].dir.join("keys/seal.key"));

@@ -238,7 +238,7 @@ fn a_restored_node_answers_hooks_under_the_same_policy() {
     fixture.run(&format!("backup create {home}/backup"), 0);
     let restored = offline(&format!(
         "backup restore {home}/backup --dir {home}/new --grants keep --listen 127.0.0.1:0 --admin \
-         127.0.0.1:0 --peer 127.0.0.1:0 --seal-key {home}/n0/keys/seal.key"
+         127.0.0.1:0 --peer 127.0.0.1:0 --seal-key {home}/n0/keys/seal.key --trust-included"
     ));
     assert!(restored.status.success(), "{restored:?}");
     let node = Node::serve_restored(&fixture.home.path().join("new"));

@@ -380,7 +380,7 @@ fn files_manage_issuers_and_a_restore_keeps_them() {
     let [backup, dir] = ["backup", "restored"].map(|name| fixture.home.path().join(name));
     fixture.run(&format!("backup create {}", backup.display()), 0);
     let mut restore = tollbook();
-    restore.args(["backup", "restore"]).arg(&backup);
+    restore.args(["backup", "restore", "--trust-included"]).arg(&backup);
     restore.args(["--grants", "keep", "--dir"]).arg(&dir);
     restore.arg("--seal-key").arg(fixture.nodes[0].dir.join("keys/seal.key"));
     let restored = restore.args(Node::LISTENERS).output().unwrap();

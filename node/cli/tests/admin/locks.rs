@@ -251,7 +251,7 @@ fn a_restored_or_recovered_node_can_start_locked() {
     let survivor = fixture.nodes.remove(0).stop();
     let mut restore = tollbook();
     restore
-        .args(["backup", "restore", "--grants", "keep"])
+        .args(["backup", "restore", "--trust-included", "--grants", "keep"])
         .arg(&backup)
         .arg("--dir")
         .arg(&restored);

@@ -107,7 +107,7 @@ fn an_upgrade_and_a_rollback_are_recorded_announced_and_restored() {
     fixture.json(&format!("backup create {}", backup.display()));
     let lost = fixture.nodes.remove(0).stop();
     let mut restore = tollbook();
-    restore.args(["backup", "restore", "--grants", "drop"]).arg(&backup);
+    restore.args(["backup", "restore", "--trust-included", "--grants", "drop"]).arg(&backup);
     restore.args(Node::LISTENERS).arg("--dir").arg(&restored);
     let output = output_of(restore.arg("--seal-key").arg(lost.dir.join("keys/seal.key")));
     assert!(output.status.success(), "{output:?}");

@@ -22,7 +22,8 @@ fn its_changes_are_rebuilt_or_else_listed_and_locked() {
     file.unwrap().write_all(RECOVERY_KEY.as_bytes()).unwrap();
     for (name, flags) in [("whole", &[][..]), ("recent", &["--recent"])] {
         let mut node = Node::at(home.path().join(name));
-        let restore = ["archive", "restore", "--url", ARCHIVE, "--grants", "keep"];
+        let restore =
+            ["archive", "restore", "--url", ARCHIVE, "--grants", "keep", "--trust-included"];
         let key = ["--recovery-key", key.to_str().unwrap()];
         let shown = node.json(&[&restore, &key[..], flags, &Node::LISTENERS].concat());
         assert_eq!(shown["not_restored"], json!([]));

@@ -215,7 +215,7 @@ impl ArchivedHistory {
         let key = self.history.cluster.nodes[0].dir.join("keys/seal.key");
         let line = format!(
             "archive restore --recent --grants keep --output json --url {} --dir {} --seal-key {} \
-             --accept-loss",
+             --accept-loss --trust-included",
             archive.display(),
             dir.display(),
             key.display()

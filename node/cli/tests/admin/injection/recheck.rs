@@ -154,7 +154,8 @@ fn restored_values_count_although_their_calls_are_in_the_former_log() {
     let mut mailbox = Mailbox::new();
     let home = mailbox.fixture.home.path();
     mailbox.fixture.json(&format!("backup create {}", home.join("backup").display()));
-    let line = "backup restore backup --dir new --grants keep --seal-key n0/keys/seal.key";
+    let line = "backup restore backup --dir new --grants keep --seal-key n0/keys/seal.key \
+                --trust n0/trust.policy";
     let restored =
         tollbook().current_dir(home).args(line.split(' ')).args(Node::LISTENERS).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");

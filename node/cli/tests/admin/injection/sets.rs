@@ -248,7 +248,7 @@ fn a_restore_keeps_values_with_the_key_and_reports_their_loss_without_it() {
         let dir = fixture.home.path().join(format!("restored-{has_key}"));
         let mut restore = tollbook();
         restore
-            .args(["backup", "restore", "--grants", "keep", "--dir"])
+            .args(["backup", "restore", "--trust-included", "--grants", "keep", "--dir"])
             .args([&dir, &backup])
             .args(Node::LISTENERS);
         if has_key {

@@ -253,7 +253,7 @@ fn the_setting_is_in_configuration_files_and_a_restore_keeps_a_suspension() {
     let builder = Node::builder().captured().settings(settings);
     let key = scim.sso.nodes[0].dir.join("keys/seal.key");
     let key = format!("--seal-key={}", key.display());
-    let restore = ["backup", "restore", backup, "--grants=keep", &key];
+    let restore = ["backup", "restore", backup, "--grants=keep", "--trust-included", &key];
     let node = builder.create(scim.sso.home.path().join("restored"), &restore);
     scim.sso.sso_urls = vec![super::fixture::listener(&node)];
     scim.sso.nodes = vec![node];

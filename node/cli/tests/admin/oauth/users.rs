@@ -190,6 +190,7 @@ fn name_bindings_and_blocked_users_survive_a_restore() {
         "restore",
         backup.to_str().unwrap(),
         "--grants=drop",
+        "--trust-included",
         "--seal-key",
         key.to_str().unwrap(),
     ];

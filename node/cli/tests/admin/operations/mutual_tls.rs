@@ -121,7 +121,8 @@ fn a_bound_token_works_only_with_its_certificate() {
     let (backup, mut restored) = (node.path("backup"), PackagedNode::new());
     node.json(&format!("backup create {backup}"));
     let key = node.path("data/keys/seal.key");
-    restored.json(&format!("backup restore {backup} --grants keep --seal-key {key}"));
+    let flags = "--grants keep --trust-included";
+    restored.json(&format!("backup restore {backup} {flags} --seal-key {key}"));
     restored.start();
     assert_eq!(
         restored.json("grant show g")["binding"],

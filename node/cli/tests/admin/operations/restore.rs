@@ -32,7 +32,7 @@ fn restore(old: &PackagedNode, arguments: &[&str], new: &PackagedNode) -> Output
     fs::create_dir(&temporary).unwrap();
     let restored = output_of(
         tollbook()
-            .args(["backup", "restore", "-", "--grants", "keep"])
+            .args(["backup", "restore", "-", "--grants", "keep", "--trust-included"])
             .args(["--recovery-key", &old.path("recovery.key")])
             .env("TOLLBOOK_DIR", new.dir())
             .env("TOLLBOOK_CONFIG", new.path("site.toml"))

@@ -140,7 +140,7 @@ fn a_server_is_trusted_by_its_own_ca_alone() {
     assert_eq!(node.json("server set own --on-change note")["ca"], ca.pem());
     let (backup, mut restored) = (node.path("backup"), PackagedNode::new());
     node.json(&format!("backup create {backup}"));
-    restored.json(&format!("backup restore {backup} --grants keep"));
+    restored.json(&format!("backup restore {backup} --grants keep --trust-included"));
     restored.start();
     assert_eq!(restored.json("server show own")["ca"], ca.pem());
     node.write("ca.pem", other.pem());

@@ -114,6 +114,7 @@ fn a_restore_keeps_tools_label_counters_and_roles_but_no_approval() {
         "restore",
         backup.to_str().unwrap(),
         "--grants=keep",
+        "--trust-included",
         "--dir",
         dir.to_str().unwrap(),
     ];

@@ -205,7 +205,8 @@ fn an_auditor_signs_in_to_the_console_and_survives_a_restore() {
 
     let home = fixture.home.path();
     fixture.run(&format!("backup create {}/backup", home.display()), 0);
-    let restore = "backup restore backup --dir restored --grants keep --listen 127.0.0.1:0";
+    let restore = "backup restore backup --dir restored --grants keep --listen 127.0.0.1:0 \
+                   --trust-included";
     offline(&fixture, restore, 0);
     let records = Records::open(&home.join("restored"), 0).unwrap();
     let mut records = records.map(|record| text(&record.unwrap().1));

@@ -72,12 +72,12 @@ fn past_keys_are_sealed_read_from_disk_and_restored_only_with_a_key() {
     assert_eq!(decryptor.day_key(grant, DAY), Ok(KEY));
 
     let key = format!("--seal-key={}/keys/seal.key", fixture.nodes[0].dir.display());
-    let restore = ["backup", "restore", &backup, "--grants=keep", &key];
+    let restore = ["backup", "restore", &backup, "--grants=keep", "--trust-included", &key];
     fixture.nodes[0] =
         Node::builder().captured().create(fixture.home.path().join("with"), &restore);
     assert_eq!(opening(&fixture), expected);
     fixture.nodes[0] =
-        Node::builder().captured().create(fixture.home.path().join("without"), &restore[..4]);
+        Node::builder().captured().create(fixture.home.path().join("without"), &restore[..5]);
     assert_eq!(opening(&fixture), Value::Null);
     let said = fs::read_to_string(fixture.nodes[0].dir.with_extension("said")).unwrap();
     assert_has(&said, "day keys were not restored (3)");

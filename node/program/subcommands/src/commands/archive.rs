@@ -22,7 +22,8 @@ use self::source::{
 };
 use self::work_folder::{ResumableFolder, temporary_folder};
 use super::backup::{
-    NewClusterArgs, announce, create_cluster, origin, payload_rows, restore_temporarily,
+    NewClusterArgs, RestoreTrustArgs, announce, create_cluster, origin, payload_rows,
+    restore_temporarily,
 };
 use super::{Exit, Failure, Output, note, out};
 
@@ -76,7 +77,7 @@ pub(super) enum ArchiveCommand {
     /// The new cluster starts with all calls locked. The command loads the rows of the last upload,
     /// applies the later changes that take access away, and lists each other one with a lock of its
     /// own. Without --recent or --accept-loss, it needs room for the whole log in `TMPDIR`. After
-    /// an interruption, repeat it to resume.
+    /// an interruption, repeat it to resume. With --url, it needs --trust or --trust-included.
     #[command(after_help = "Example:\n  \
         tollbook archive restore --config tollbook.toml --dir gateway --grants keep --recent")]
     Restore {
@@ -87,9 +88,8 @@ pub(super) enum ArchiveCommand {
         /// Verify only the newest rows and the records after them, however old the audit log is
         #[arg(long)]
         recent: bool,
-        /// Trust file with the accepted signing keys [default: the archive's own]
-        #[arg(long, value_name = "FILE")]
-        trust: Option<PathBuf>,
+        #[command(flatten)]
+        trust: RestoreTrustArgs,
     },
     /// Test a restore without affecting the archive or the cluster
     ///
@@ -121,10 +121,14 @@ pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failu
             download(&source, &folder, has_keys, output)
         }
         ArchiveCommand::Restore { source, cluster, recent, trust } => {
+            if source.has_url() {
+                trust.require_choice()?;
+            }
             let has_key = cluster.key()?.is_some();
             let wishes =
                 RestoreWishes { is_recent: recent, has_key, accepts_loss: cluster.accept_loss };
-            restore(source.open(cluster.config.as_deref(), trust)?, *cluster, wishes, output)
+            let source = source.open(cluster.config.as_deref(), trust.trust)?;
+            restore(source, *cluster, wishes, output)
         }
         ArchiveCommand::Drill(args) => drill::run(args, output),
     }

@@ -82,7 +82,7 @@ pub(super) struct BackupVerifyArgs {
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
     tollbook backup restore /backups --dir /var/lib/tollbook --grants keep \
-    --recovery-key recovery.key")]
+    --trust trust.policy --recovery-key recovery.key")]
 pub(super) struct Restore {
     /// Backup directory, or `-` to read a tar archive of it from stdin
     #[arg(value_name = "BACKUP")]
@@ -92,9 +92,32 @@ pub(super) struct Restore {
     /// Every restore locks all calls
     #[arg(long = "locked", hide = true)]
     _locked: bool,
-    /// Trust file with the accepted signing keys [default: `BACKUP/trust.policy`]
+    #[command(flatten)]
+    trust: RestoreTrustArgs,
+}
+
+/// Whose signatures a restore accepts.
+#[derive(Args, Debug)]
+pub(super) struct RestoreTrustArgs {
+    /// Your own copy of the old cluster's trust file, which lists the accepted signing keys
     #[arg(long, value_name = "FILE")]
-    trust: Option<PathBuf>,
+    pub(super) trust: Option<PathBuf>,
+    /// Accept the trust file that came with the records, although it does not prove who signed them
+    #[arg(long, conflicts_with = "trust")]
+    trust_included: bool,
+}
+
+impl RestoreTrustArgs {
+    /// A forged copy brings its own keys, and would choose the new cluster's roles and grants.
+    pub(super) fn require_choice(&self) -> Result<(), Failure> {
+        if self.trust.is_some() || self.trust_included {
+            return Ok(());
+        }
+        let message = "cannot tell who signed this copy, because the only keys are those that came \
+                       with it; pass your own trust file with `--trust FILE`, or accept the \
+                       included keys with `--trust-included`";
+        Err(failure("TB-USAGE", Exit::Usage, std::io::Error::other(message)))
+    }
 }
 
 /// The first node of a restored cluster.
@@ -240,12 +263,15 @@ pub(super) fn run(backup: BackupCommand, output: Output) -> Result<Exit, Failure
             }
             show(&backup, &read, &verdict, output)
         }
-        BackupCommand::Restore(restore) if restore.backup == Path::new("-") => {
+        BackupCommand::Restore(restore) => {
+            restore.trust.require_choice()?;
+            if restore.backup != Path::new("-") {
+                return self::restore(restore, output);
+            }
             let (_folder, backup) = archive::unpack(std::io::stdin().lock())
                 .map_err(|error| failure("TB-BACKUP", Exit::Inconclusive, error))?;
             self::restore(Restore { backup, ..restore }, output)
         }
-        BackupCommand::Restore(restore) => self::restore(restore, output),
     }
 }
 
@@ -336,7 +362,8 @@ pub(super) fn payload_rows(report: &PayloadReport) -> impl Iterator<Item = (&'st
 
 fn restore(restore: Restore, output: Output) -> Result<Exit, Failure> {
     progress::step("verifying the backup");
-    let mut backup = backup::open_backup(&restore.backup, restore.trust).map_err(of_backup)?;
+    let trust = restore.trust.trust;
+    let mut backup = backup::open_backup(&restore.backup, trust).map_err(of_backup)?;
     let later =
         LaterRecords { log: &restore.backup, signed: backup.signed(), legacy_secrets: None };
     // An older state takes no lock, which a change that cannot be replayed needs.

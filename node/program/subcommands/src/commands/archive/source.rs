@@ -61,6 +61,11 @@ pub(super) struct OpenedArchive {
 }
 
 impl ArchiveSourceArgs {
+    /// Whether this may be a copy, and not the archive that the operator's settings name.
+    pub(super) const fn has_url(&self) -> bool {
+        self.url.is_some()
+    }
+
     pub(super) fn open(
         self,
         config: Option<&Path>,
