@@ -163,15 +163,23 @@ fn an_archive_that_cannot_be_read_stops_no_call() {
 }
 
 #[test]
-fn a_recovery_stops_at_an_archive_that_cannot_be_read_unless_the_loss_is_accepted() {
+fn a_recovery_stops_at_an_empty_or_unreadable_archive_unless_the_loss_is_accepted() {
     let it = Archiving::reverted();
     let records = it.folder.path().join("records");
     fs::remove_dir_all(&records).unwrap();
-    fs::write(&records, "not a folder").unwrap();
     let dir = &it.fixture.nodes[0].dir;
     let settings = fs::read_to_string(dir.join("tollbook.toml")).unwrap();
     let origin = settings.split("origin = \"").nth(1).unwrap().split('"').next().unwrap();
     let mut words = vec!["recover", "--from-survivor", "--dir", dir.to_str().unwrap()];
+    let empty = run_with(&words, origin.as_bytes());
+    assert_eq!(code(&empty), 2, "{empty:?}");
+    assert_has(&stderr(&empty), "it has no record of this audit log");
+    for (exit, said) in [it.run("archive verify --url ARCHIVE"), it.try_restore("")] {
+        assert_eq!(exit, 4, "{said}");
+        assert_has(&said, "the archive has no audit log");
+    }
+
+    fs::write(&records, "not a folder").unwrap();
     let refused = run_with(&words, origin.as_bytes());
     assert_eq!(code(&refused), 2, "{refused:?}");
     for part in ["TB-RESTORE-LOSS", "cannot compare this node with the archive"] {

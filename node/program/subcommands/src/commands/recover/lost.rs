@@ -34,6 +34,8 @@ use crate::commands::{Exit, Failure, Output, note, out, warn};
 /// Further changes are only counted before the confirmation.
 const CHANGES_SHOWN_MAX: usize = 50;
 const CHANGE_CHARACTERS_MAX: usize = 300;
+const EMPTY_ARCHIVE: &str =
+    "it has no record of this audit log, so `archive.url` may be wrong, or its volume not mounted";
 
 type EvidenceResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -70,8 +72,17 @@ impl LostEvidence {
         let last_segment = segments(&log)?.pop().unwrap_or(0);
         let last = Records::open(&log, last_segment)?.map_while(Result::ok).last();
         let size = last.map_or(last_segment, |(index, _)| index + 1);
-        let Some(lost) = compare(&archive, &trust, dir, size)? else {
-            note("archive   has no record that this node lacks");
+        let end = archive.end(&trust)?;
+        let archived = end.size();
+        let ArchiveComparison::Lost(lost) = end.compare(&LogFolder::from(&log), size)? else {
+            // A volume that is not mounted, or a wrong prefix, also has nothing.
+            if archived == 0 {
+                return Err(EMPTY_ARCHIVE.into());
+            }
+            note(&format!(
+                "archive   has {archived} of this node's {size} records; it is not known what the \
+                 other nodes had beyond them"
+            ));
             return Ok(None);
         };
         let loss = log_loss(&lost, &config.archive);
