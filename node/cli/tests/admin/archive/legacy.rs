@@ -7,15 +7,25 @@ use std::os::unix::fs::OpenOptionsExt as _;
 
 use serde_json::{Value, json};
 
-use tollbook_kit::{Node, code, run, stdout};
+use tollbook_kit::{Node, assert_has, code, run, stdout};
 
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/admin/earlier-archive");
 /// It opens nothing but that archive.
 const RECOVERY_KEY: &str = "tbr_e0WNdhIeB4FH_bBVMsebjymQcyminYlI8p8UXXaqU6xOi096Vzj";
 
 #[test]
+fn it_passes_only_if_its_age_is_allowed() {
+    let mut words = vec!["archive", "verify", "--url", ARCHIVE, "--trust-included"];
+    let stale = run(&words);
+    assert_eq!(code(&stale), 4, "{stale:?}");
+    assert_has(&stdout(&stale), "which is over a day ago");
+    words.push("--allow-stale");
+    let allowed = run(&words);
+    assert_eq!(code(&allowed), 0, "{allowed:?}");
+}
+
+#[test]
 fn its_changes_are_rebuilt_or_else_listed_and_locked() {
-    assert_eq!(code(&run(&["archive", "verify", "--url", ARCHIVE, "--trust-included"])), 0);
     let home = tempfile::tempdir().unwrap();
     let key = home.path().join("recovery.key");
     let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&key);

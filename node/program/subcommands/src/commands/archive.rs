@@ -5,6 +5,7 @@ mod source;
 mod work_folder;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -12,6 +13,7 @@ use serde_json::json;
 use tollbook_archive::{ArchiveError, FileKind, UnpackPurpose};
 use tollbook_audit::payload::{add_payloads, require_uploaded_payloads};
 use tollbook_audit::verdict::{Conclusion, Verdict};
+use tollbook_base::clock::Clock;
 use tollbook_base::times::time;
 use tollbook_verify::trust::TrustArgs;
 
@@ -29,14 +31,18 @@ use super::{Exit, Failure, Output, note, out};
 
 /// From this many segments on, a restore of the whole log takes minutes.
 const MANY_SEGMENTS: usize = 100;
+/// Even an idle cluster records a new point every 23 hours.
+const IDLE_TIME_MAX: Duration = Duration::from_hours(24);
+const STALE_ADVICE: &str = "check the uploads with `tollbook status`, and that no object was \
+    deleted; or pass `--allow-stale` for an old copy or a cluster that has stopped";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ArchiveCommand {
     /// Verify the archive's audit log, rows, payloads and keys, and try a restore without a key
     ///
     /// Exits with 3 if an object that the audit log requires is missing, changed, overwritten or
-    /// has a delete marker, or if a row cannot be restored, and with 4 if its keys cannot be read.
-    /// Needs room for the whole log in `TMPDIR`.
+    /// has a delete marker, or if a row cannot be restored. Exits with 4 if its keys cannot be
+    /// read, or its last record is over a day old. Needs room for the whole log in `TMPDIR`.
     #[command(after_help = "Example:\n  \
         tollbook archive verify --config /etc/tollbook/tollbook.toml --trust trust.policy")]
     Verify {
@@ -49,6 +55,9 @@ pub(super) enum ArchiveCommand {
         /// Do not require the keys, as for a copy that leaves them out on purpose
         #[arg(long)]
         no_keys: bool,
+        /// Do not require recent records, as for an old copy or a cluster that has stopped
+        #[arg(long)]
+        allow_stale: bool,
     },
     /// Copy the archive into a folder, or update such a copy
     ///
@@ -111,9 +120,9 @@ pub(super) struct ArchiveConfigArgs {
 
 pub(super) fn run(command: ArchiveCommand, output: Output) -> Result<Exit, Failure> {
     match command {
-        ArchiveCommand::Verify { source, settings, trust, no_keys } => {
+        ArchiveCommand::Verify { source, settings, trust, no_keys, allow_stale } => {
             let archive = source.open(settings.config.as_deref(), trust.trust.clone())?;
-            verify(&archive, &trust, no_keys, output)
+            verify(&archive, &trust, no_keys, allow_stale, output)
         }
         ArchiveCommand::Download { folder, source, settings, with_keys, no_keys } => {
             let source = source.open(settings.config.as_deref(), None)?;
@@ -199,8 +208,11 @@ fn verify(
     archive: &OpenedArchive,
     trust: &TrustArgs,
     skips_keys: bool,
+    allows_stale: bool,
     output: Output,
 ) -> Result<Exit, Failure> {
+    // Reading a large archive takes hours, which must not count for its age.
+    let began = Clock::default().wall();
     let outdated = archive.outdated()?;
     let folder = temporary_folder()?;
     let files = folder.path().join("unpacked");
@@ -232,6 +244,15 @@ fn verify(
         verdict.unchecked("the audit log that continues this one", outdated);
     }
     let mut not_checked = backup.not_checked();
+    let later = format!("whether the cluster has records after {}", time(report.last_us));
+    let age = Duration::from_micros(began.0.saturating_sub(report.last_us.0));
+    if age <= IDLE_TIME_MAX.saturating_add(archive.interval) {
+        not_checked.push(format!("the archive cannot show {later}"));
+    } else if allows_stale {
+        verdict.excluded(format!("{later}, because of `--allow-stale`"));
+    } else {
+        verdict.unchecked(format!("{later}, which is over a day ago"), STALE_ADVICE);
+    }
     if report.payloads.as_ref().is_some_and(|it| it.damaged + it.not_included > 0) {
         not_checked.push(format!(
             "the payloads of the last upload, from record {} on, which may not have arrived yet",

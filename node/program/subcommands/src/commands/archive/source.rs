@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 
@@ -53,6 +54,8 @@ pub(super) struct OpenedArchive {
     pub(super) keys: Option<Arc<dyn ObjectStore>>,
     /// Whether the settings name a place for the keys.
     pub(super) has_keys_url: bool,
+    /// The time between two uploads, according to the settings.
+    pub(super) interval: Duration,
     /// Whether the settings say that there are keys.
     must_have_keys: bool,
     /// Whether the operator has chosen the log by its ID.
@@ -97,6 +100,7 @@ impl ArchiveSourceArgs {
             archive: archive.map_err(of_archive)?,
             keys: stores.erasable,
             has_keys_url: config.archive.keys_url.is_some(),
+            interval: config.archive.interval,
             must_have_keys: is_own_folder || config.archive.keys_url.is_some(),
             is_chosen: self.log_id.is_some(),
             trust,
