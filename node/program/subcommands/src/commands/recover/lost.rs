@@ -73,14 +73,14 @@ impl LostEvidence {
         let last = Records::open(&log, last_segment)?.map_while(Result::ok).last();
         let size = last.map_or(last_segment, |(index, _)| index + 1);
         let end = archive.end(&trust)?;
-        let archived = end.size();
+        let uploaded = end.size();
         let ArchiveComparison::Lost(lost) = end.compare(&LogFolder::from(&log), size)? else {
             // A volume that is not mounted, or a wrong prefix, also has nothing.
-            if archived == 0 {
+            if uploaded == 0 {
                 return Err(EMPTY_ARCHIVE.into());
             }
             note(&format!(
-                "archive   has {archived} of this node's {size} records; it is not known what the \
+                "archive   has {uploaded} of this node's {size} records; it is not known what the \
                  other nodes had beyond them"
             ));
             return Ok(None);
