@@ -17,8 +17,8 @@ const DIGEST_ACTION: &str = "archive_state";
 const STORED_ACTION: &str = "archive_state_stored";
 
 pub(crate) const DAY_US: u64 = 86_400_000_000;
-/// An idle cluster writes a record every hour, and its payloads expire meanwhile.
-const IDLE_US_MAX: u64 = 70 * 60_000_000;
+/// An idle cluster writes a record only with its daily point, and its payloads expire meanwhile.
+const IDLE_US_MAX: u64 = DAY_US;
 
 /// The fields that matter here, of any kind of record.
 #[derive(Debug, Default, Deserialize)]
@@ -122,4 +122,15 @@ pub(crate) fn signed_records(
 pub(crate) fn time_of(record: &[u8]) -> Option<u64> {
     let (_, rest) = str::from_utf8(record).ok()?.split_once(",\"t\":")?;
     rest.split_once(',')?.0.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn payloads_may_expire_for_a_day_after_the_last_record() {
+        let required = RequiredObjects { last_us: 100 * DAY_US, ..RequiredObjects::default() };
+        assert_eq!(required.expired_until_us(90 * DAY_US), 11 * DAY_US);
+    }
 }

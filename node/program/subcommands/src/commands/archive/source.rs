@@ -25,7 +25,7 @@ use crate::commands::run::failure;
 use crate::commands::{Exit, Failure, note, warn};
 
 /// A restore reads only the records after a point, so older damage does not matter. An idle cluster
-/// has a checkpoint every hour, and a point every day.
+/// has a point every day, with a checkpoint over it.
 const CHECKPOINTS_BACK_MAX: usize = 32;
 const ACCEPT_LOSS: &str = "run `tollbook archive restore` with --accept-loss";
 
