@@ -26,6 +26,9 @@ pub struct IssuerMetadata {
     pub userinfo_endpoint: Option<String>,
     pub jwks_uri: Option<String>,
     pub scopes_supported: Option<Vec<String>>,
+    /// Read only for a sign-in, so connectors do not store it.
+    #[serde(skip_serializing)]
+    pub claims_supported: Option<Vec<String>>,
     pub(super) grant_types_supported: Option<Vec<String>>,
     pub code_challenge_methods_supported: Option<Vec<String>>,
     pub(super) token_endpoint_auth_methods_supported: Option<Vec<String>>,

@@ -259,6 +259,31 @@ fn an_unverified_address_names_no_user_unless_the_administrator_vouches_for_it()
 }
 
 #[test]
+fn a_provider_that_verifies_addresses_must_say_that_it_has_verified_this_one() {
+    let fixture = SsoFixture::start(1, "");
+    fixture.provider.state().habits = json!({ "claims": { "xms_edov": false } });
+    assert_has(word(&fixture.authorize("ann", "shop")["error_description"]), "not verified");
+
+    fixture.provider.state().habits = json!({ "metadata": {
+        "userinfo_endpoint": "URL/userinfo", "claims_supported": ["email", "email_verified"],
+    } });
+    // A new revision of the rules makes the gateway read the metadata again.
+    fixture.apply(&json!({ "access": "2h" }));
+    for (status, email, verified, is_admitted) in [
+        (200, "ann", Value::Null, false),
+        (200, "ann", json!(false), false),
+        (200, "bob", json!(true), false),
+        (403, "ann", json!(true), false),
+        (200, "ann", json!(true), true),
+    ] {
+        let body = json!({ "sub": "id-of-ann", "email": email, "email_verified": verified });
+        responds(&fixture.provider, "/userinfo", status, &body);
+        let back = fixture.authorize("ann", "shop");
+        assert_eq!(back["code"].is_string(), is_admitted, "{status} {body}: {back}");
+    }
+}
+
+#[test]
 fn tokens_that_list_hundreds_of_groups_are_stored_renewed_and_sealed_again() {
     let fixture = SsoFixture::start(1, ALWAYS_ASKS);
     let describe = |count: usize, token_bytes: usize| {

@@ -63,8 +63,10 @@ impl UserClaims {
                 && self
                     .text("email")
                     .is_none_or(|email| email.to_lowercase() == value.to_lowercase()));
-        let mut said = self.0.iter().filter_map(|claims| claims.get("email_verified"));
-        is_email && said.any(|said| !said.is_null() && !is_true(said))
+        // Entra has only the optional claim `xms_edov`, for the owner of the address's domain.
+        let said =
+            self.0.iter().flat_map(|claims| [claims.get("email_verified"), claims.get("xms_edov")]);
+        is_email && said.flatten().any(|said| !said.is_null() && !is_true(said))
     }
 }
 

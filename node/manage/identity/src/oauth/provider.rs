@@ -193,7 +193,9 @@ impl Provider {
         let owner = claims.text(&given.owner).ok_or_else(|| {
             refused("the claim named by `provider.owner` is missing or is not a valid name")
         })?;
-        if given.trust_email != Some(true) && claims.is_unverified_email(&given.owner) {
+        if given.trust_email != Some(true)
+            && Box::pin(self.is_unverified_name(&claims, tokens, &id)).await?
+        {
             return Err(refused(
                 "the e-mail address that names the user is not verified; if users cannot change \
                  their address there, an administrator can set `provider.trust_email`",
@@ -222,6 +224,32 @@ impl Provider {
             auth_time,
             issued_at,
         })
+    }
+
+    /// Whether an unverified address names the user. A provider that lists `email_verified` among
+    /// its claims must send it. Others, such as Entra, have no such claim to require.
+    async fn is_unverified_name(
+        &self,
+        claims: &UserClaims,
+        tokens: &Tokens,
+        id: &str,
+    ) -> Result<bool, OAuthError> {
+        let owner = &self.rules.provider.owner;
+        if claims.is_unverified_email(owner) {
+            return Ok(true);
+        }
+        if owner != "email" || claims.find("email_verified").is_some() {
+            return Ok(false);
+        }
+        let published = self.published().await?;
+        if lists(published.metadata.claims_supported.as_deref(), "email_verified") != Some(true) {
+            return Ok(false);
+        }
+        // Okta sends the claim only from userinfo, where it must be about the same address.
+        let userinfo = UserClaims(Vec::from_iter(self.userinfo(tokens, id).await?));
+        Ok(userinfo.find("email_verified").is_none()
+            || userinfo.is_unverified_email(owner)
+            || userinfo.text(owner) != claims.text(owner))
     }
 
     /// The claims of an ID token that policies can read.
