@@ -124,6 +124,34 @@ fn a_confidential_client_needs_a_new_assertion_for_each_request() {
 }
 
 #[test]
+fn a_client_that_is_no_longer_public_cannot_refresh_without_its_id_or_in_an_outage() {
+    let mut fixture = start();
+    let state = Arc::new(Mutex::new((200, json!({}))));
+    let served = Arc::clone(&state);
+    fixture.client = mock::serve(move |request| {
+        let id = format!("http://{}/client", request.header("host"));
+        let usual = json!({ "client_id": id, "redirect_uris": [CALLBACK] });
+        let (status, fields) = served.lock().clone();
+        mock::response(status, "Cache-Control: no-store\r\n", &with(usual, &fields).to_string())
+    }) + "/client";
+    let first = fixture.sign_in("ann", "shop");
+    *state.lock() = (503, json!({}));
+    let tokens = fixture.refresh(&first);
+    assert_eq!(fixture.call("shop", &tokens).body, mock::RESULT);
+
+    let without_id = json!({
+        "client_id": null, "grant_type": "refresh_token", "refresh_token": tokens["refresh_token"],
+    });
+    for changed in [(404, json!({})), (200, confidential(&new_key()))] {
+        *state.lock() = changed;
+        assert_eq!(fixture.refresh(&tokens)["error"], "invalid_client");
+        assert_eq!(fixture.post("/token", &without_id)["error"], "invalid_request");
+        *state.lock() = (503, json!({}));
+        assert_eq!(fixture.refresh(&tokens)["error"], "temporarily_unavailable");
+    }
+}
+
+#[test]
 fn a_document_with_any_credential_is_not_taken_for_a_public_client() {
     let (mut fixture, key, method) = (start(), new_key(), "token_endpoint_auth_method");
     let fields = publish(&mut fixture, "Cache-Control: no-store\r\n", json!({}));

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::issuers::VerifiedJwt;
 use tollbook_state::Micros;
-use tollbook_state::command::{IssuerUse, SenderCommand, UsedProof};
+use tollbook_state::command::{IssuerUse, RELEASE_2_0, SenderCommand, UsedProof};
 use tollbook_tokens::fault::JwtFault;
 use tollbook_tokens::jwt::UnverifiedJwt;
 
@@ -28,6 +28,8 @@ const ASSERTION_SECONDS_MAX: u64 = 3600;
 const CLOCK_SKEW_SECONDS: u64 = 60;
 /// The prefix of a confidential client's hash. Sign-ins store it, so it must not change.
 const CONFIDENTIAL: [u8; 8] = *b"key-auth";
+/// The same for a public client with a metadata document.
+const WITH_DOCUMENT: [u8; 8] = *b"document";
 
 /// The client of a token request.
 pub(super) struct TokenClient {
@@ -51,7 +53,19 @@ pub(super) fn client_hash(id: &str, is_confidential: bool) -> [u8; 32] {
 
 /// Whether a request's client may use a sign-in of `owner`. Only a public one can omit its ID.
 pub(super) fn is_same_client(client: Option<[u8; 32]>, owner: &[u8; 32]) -> bool {
-    client.map_or_else(|| !owner.starts_with(&CONFIDENTIAL), |hash| hash == *owner)
+    let is_confidential = owner.starts_with(&CONFIDENTIAL);
+    // Not every stored hash of a client with a document has that prefix.
+    let prefix = WITH_DOCUMENT.len();
+    client.map_or(!is_confidential, |hash| {
+        hash.starts_with(&CONFIDENTIAL) == is_confidential
+            && hash.get(prefix..) == owner.get(prefix..)
+    })
+}
+
+/// Whether a refresh must name its client. Only the ID leads to the client's document, which may
+/// be gone or ask for a key by now.
+pub(super) fn needs_client_id(owner: &[u8; 32]) -> bool {
+    owner.starts_with(&WITH_DOCUMENT)
 }
 
 /// The client ID in `Authorization: Basic`. Clients here have no secret, so the password is
@@ -140,7 +154,21 @@ impl AuthorizationServer {
         Ok(verified)
     }
 
-    /// The [`client_hash`] of a request's client; `None` if the request names no client.
+    /// The [`client_hash`] for a sign-in with refresh tokens, which also marks a public client that
+    /// has a document.
+    pub(super) fn sign_in_hash(&self, id: &str, is_confidential: bool) -> [u8; 32] {
+        let mut hash = client_hash(id, is_confidential);
+        if let Some(start) = hash.first_chunk_mut()
+            && !is_confidential
+            && url::Url::parse(id).is_ok()
+            && self.broker.store.replica.read(|state| state.version() >= RELEASE_2_0)
+        {
+            *start = WITH_DOCUMENT;
+        }
+        hash
+    }
+
+    /// The [`Self::sign_in_hash`] of a request's client; `None` if the request names no client.
     pub(super) async fn client_of(
         &self,
         form: &Parameters,
@@ -161,13 +189,13 @@ impl AuthorizationServer {
                         "this client is confidential, so it must send a `client_assertion`",
                     ));
                 }
-                Err(error) if !error.is_temporary() => return Err(error),
-                // An outage of the document's host stops no public client. The hash below matches
-                // only codes and sign-ins that began as public.
+                Err(error) if !error.is_temporary() || !self.was_public(id) => return Err(error),
+                // An outage of the document's host stops no client that was last seen as public.
+                // The hash below matches only codes and sign-ins that began as public.
                 Ok(None) | Err(_) => {}
             }
         }
-        Ok(Some(client_hash(id, false)))
+        Ok(Some(self.sign_in_hash(id, false)))
     }
 
     async fn authenticate(

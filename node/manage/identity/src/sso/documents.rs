@@ -38,13 +38,24 @@ impl AuthorizationServer {
         {
             return Ok(client.clone());
         }
-        let (client, lifetime) = Box::pin(fetch(id, provider)).await?;
+        let (document, lifetime) =
+            Box::pin(provider.fetcher.document(id)).await?.unwrap_or_default();
+        // The earlier document no longer counts in an outage, even if this one is rejected.
+        let read = Box::pin(read_client(id, &document, lifetime, provider)).await;
+        let (client, lifetime) = read.inspect_err(|_| {
+            self.documents.lock().remove(id);
+        })?;
         let mut documents = self.documents.lock();
         if documents.len() >= DOCUMENTS_MAX {
             documents.clear();
         }
         documents.insert(id.to_owned(), (client.clone(), now.after(lifetime)));
         Ok(client)
+    }
+
+    /// Whether the last document that this node has read for the ID was a public client's.
+    pub(super) fn was_public(&self, id: &str) -> bool {
+        self.documents.lock().get(id).is_some_and(|(client, _)| client.keys.is_none())
     }
 }
 
@@ -58,16 +69,20 @@ fn check_host(url: &str, what: &str, provider: &Provider) -> Result<(), Rejected
     Err(invalid(&format!("the host of this client's {what} is not in `client_documents`")))
 }
 
-/// A client, and how long it may be cached.
-async fn fetch(id: &str, provider: &Provider) -> Result<(ClientMetadata, Duration), Rejected> {
-    let (document, mut lifetime) = provider.fetcher.document(id).await?.unwrap_or_default();
+/// The client that a document describes, and how long it may be cached with its keys.
+async fn read_client(
+    id: &str,
+    document: &Value,
+    mut lifetime: Duration,
+    provider: &Provider,
+) -> Result<(ClientMetadata, Duration), Rejected> {
     let is_own = document.get("client_id").is_some_and(|own| own == id);
-    let client = ClientMetadata::deserialize(&document).ok();
+    let client = ClientMetadata::deserialize(document).ok();
     let client = if is_own { client } else { None };
     let mut client = client.ok_or_else(|| {
         invalid("this client's metadata document is missing or belongs to another client")
     })?;
-    if is_confidential(&document)? {
+    if is_confidential(document)? {
         let keys = if let Some(url) = document.get("jwks_uri").and_then(Value::as_str) {
             check_host(url, "`jwks_uri`", provider)?;
             let (set, of_keys) = provider.fetcher.document(url).await?.unwrap_or_default();

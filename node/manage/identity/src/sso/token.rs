@@ -20,7 +20,7 @@ use tollbook_state::{CommandResult, Micros, SignIn};
 use tollbook_tokens::client_token::CLIENT_TOKEN_PREFIX;
 use tollbook_upstream::vault::VaultError;
 
-use super::client_auth::is_same_client;
+use super::client_auth::{is_same_client, needs_client_id};
 use super::keys::NextTokens;
 use super::proofs::bound_challenge;
 use super::rejected::{Rejected, json};
@@ -170,6 +170,11 @@ impl AuthorizationServer {
         let sign_in = self.sign_in_of(token, client).await?;
         let sign_in = sign_in
             .ok_or_else(|| invalid("this sign-in has ended or belongs to another client"))?;
+        if client.is_none() && needs_client_id(&sign_in.client) {
+            return Err(Rejected::request(
+                "this client has a metadata document, so it must send its `client_id`",
+            ));
+        }
         let server = store.replica.read(|state| Some(state.grants.get(&sign_in.grant)?.server));
         let server = server.ok_or_else(unadmitted)?;
         self.check_resource(form, server)?;
