@@ -18,7 +18,7 @@ use crate::topics::Topic;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AccessTables {
     pub(super) removals: Rows<row::Removal>,
-    /// The removals that no file is known to name, in the order of their eviction.
+    /// The removals that may be evicted, in that order.
     pub(crate) evictable: KeyTable<EvictionRank>,
     /// The removals of names, by SCIM group. A group has at most one.
     pub(crate) former_group_names: InlineTable<ScimId, String>,
@@ -75,7 +75,13 @@ pub(crate) struct EvictionRank {
 
 impl EvictionRank {
     fn of(removal: &AccessRemoval) -> Option<Self> {
-        (!removal.is_in_files).then(|| Self {
+        // Without these, a group's members would get other access. They need no eviction: a group
+        // has at most one former name, and only a name that an administrator has mapped is noted.
+        let is_of_group = matches!(
+            removal.access,
+            RemovedAccess::GroupName { .. } | RemovedAccess::Membership { user: None, .. }
+        );
+        (!removal.is_in_files && !is_of_group).then(|| Self {
             is_lasting: !matches!(removal.access, RemovedAccess::Membership { user: Some(_), .. }),
             time: removal.time,
             access: removal.access.clone(),

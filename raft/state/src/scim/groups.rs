@@ -119,12 +119,16 @@ impl State {
         if !self.scim.mapping.contains_key(&UserKey::of(name)) {
             return;
         }
-        if let Some(earlier) = self.access.former_group_names.get(&group).cloned() {
-            self.access.forget_removal(entry, &former_name(group, &earlier));
-        }
+        self.forget_former_name(entry, group);
         let access = former_name(group, name);
         let removal = AccessRemoval { access, time: entry.t, is_in_files: false };
         self.remember_removal(entry, removal);
+    }
+
+    fn forget_former_name(&mut self, entry: &mut Entry, group: ScimId) {
+        if let Some(name) = self.access.former_group_names.get(&group).cloned() {
+            self.access.forget_removal(entry, &former_name(group, &name));
+        }
     }
 
     /// The users who join the group, and those who leave it.
@@ -181,6 +185,7 @@ impl State {
 
         entry.changed.insert(Topic::SsoAccess);
         self.note_membership_end(entry, &group.display_name, None);
+        self.forget_former_name(entry, id);
         let fields = (group_fields(Some(&group)), Vec::new());
         let event = AdminEvent {
             actor: SCIM_ACTOR,

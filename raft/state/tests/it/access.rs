@@ -7,9 +7,9 @@ use serde_json::json;
 use tollbook_state::command::{
     AccessCommand, AccessRecord, AccessRemoval, AdminCommand, Command, ConsoleCommand, GrantOption,
     GrantPut, LockCommand, LockId, LockSource, LockTarget, LockTerms, Micros, PolicyDigest,
-    PolicyPut, RELEASE_1_2, RELEASE_2_0, ReachOrigin, RemovedAccess, ScimCommand, StaffRole,
-    TeamCapture, TeamCommand, TeamObject, TeamReach, TokenHash, ToolCommand, TwoPersonMode,
-    VaultCommand,
+    PolicyPut, RELEASE_1_2, RELEASE_2_0, ReachOrigin, RemovedAccess, ScimCommand, ScimId,
+    StaffRole, TeamCapture, TeamCommand, TeamObject, TeamReach, TokenHash, ToolCommand,
+    TwoPersonMode, VaultCommand,
 };
 use tollbook_state::{ApprovalFailure, Bound, CommandResult, Rejection, State, UNKNOWN_GROUPS};
 
@@ -116,6 +116,23 @@ fn a_removal_that_files_name_is_never_displaced() {
     let is_kept =
         |name: &str| world.state.access.removal_of(&RemovedAccess::Grant(name.into())).is_some();
     assert_eq!(["ci-bot", "new-1", "new-2", "new-3"].map(is_kept), [true, false, false, true]);
+}
+
+#[test]
+fn a_groups_former_name_is_never_displaced_and_ends_with_the_group() {
+    let mut world = World::newest();
+    world.lower_limit(Bound::Removals, 1);
+    let helpdesk = scim::group(Some("Helpdesk"), &[(1, true)]);
+    world.accept(vec![scim::configure(true), scim::user(1, 0, "Ann", true), helpdesk]);
+    world.accept(vec![scim::rename_group("Desk"), revoke(GRANT)]);
+    assert_eq!(world.state.groups_of("ann"), Some(vec!["support".to_owned()]));
+
+    let group = ScimId([100; 16]);
+    world.accept(vec![ScimCommand::GroupDelete(group).into()]);
+    let name = RemovedAccess::GroupName { name: "helpdesk".into(), group };
+    assert_eq!(world.state.access.removal_of(&name), None);
+    let end = RemovedAccess::Membership { group: "helpdesk".into(), user: None };
+    assert!(world.state.access.removal_of(&end).is_some());
 }
 
 #[test]
