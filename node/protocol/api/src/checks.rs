@@ -15,6 +15,8 @@ pub struct CheckConfig {
     pub credential: Option<String>,
     /// The only CAs to trust for it, as PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::ca")]
+    #[schemars(with = "String")]
     pub ca: Option<String>,
     /// The networks that its address must be in, such as `10.0.0.0/8`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

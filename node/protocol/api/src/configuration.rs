@@ -108,15 +108,21 @@ pub struct GrantConfig {
     pub policy: Option<String>,
     /// The user who owns the grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::owner")]
+    #[schemars(with = "String")]
     pub owner: Option<String>,
     /// A date or time. A duration, `90d` by default, counts only when the grant is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
     /// What the sender of its token must prove. Without this, the token works from anywhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::binding")]
+    #[schemars(with = "GrantBinding")]
     pub binding: Option<GrantBinding>,
     /// The trusted issuer whose JWTs use the grant. The grant then has no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::issuer")]
+    #[schemars(with = "String")]
     pub issuer: Option<String>,
     /// It has no user although a policy uses data labels, so it counts them alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -145,6 +151,8 @@ pub struct RoleConfig {
     pub role: StaffRole,
     /// Limits an approver to the calls of these servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::servers")]
+    #[schemars(with = "Vec<String>")]
     pub servers: Option<Vec<String>>,
     /// As for a grant.
     #[serde(default, skip_serializing_if = "Option::is_none")]

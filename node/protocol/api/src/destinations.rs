@@ -30,6 +30,8 @@ pub struct DestinationConfig {
     pub credential: Option<String>,
     /// PEM certificates of the only CAs that are trusted for the receiver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::ca")]
+    #[schemars(with = "String")]
     pub ca: Option<String>,
     /// The notifications to send. The default is all.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -100,9 +100,13 @@ pub struct GrantNew {
     pub more_servers: Vec<GrantServerNew>,
     /// What the sender of its token must prove.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::binding")]
+    #[schemars(with = "GrantBinding")]
     pub binding: Option<GrantBinding>,
     /// The trusted issuer whose JWTs use the grant. The grant then has no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::issuer")]
+    #[schemars(with = "String")]
     pub issuer: Option<String>,
     /// It has no user although a policy uses data labels, so it counts them alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

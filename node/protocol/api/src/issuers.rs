@@ -32,6 +32,8 @@ pub struct IssuerConfig {
     pub jwks_url: Option<String>,
     /// The only CAs to trust when keys are fetched, as PEM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::ca")]
+    #[schemars(with = "String")]
     pub ca: Option<String>,
     /// The private networks from which keys may be fetched, such as `10.0.0.0/8`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -28,6 +28,7 @@ mod pages;
 mod policies;
 mod processes;
 mod replay;
+mod restriction;
 mod reviews;
 mod sandbox;
 mod scim;

@@ -144,6 +144,8 @@ pub struct ServerNew {
     pub pass_headers: Vec<String>,
     /// PEM certificates of the only CAs that are trusted for it. Absent: as before. Empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::ca")]
+    #[schemars(with = "String")]
     pub ca: Option<String>,
     /// Whether each request carries a signed assertion. Absent: as before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -151,6 +153,8 @@ pub struct ServerNew {
     /// `stored:NAME` of the credential with a client certificate and its key. Absent: as before.
     /// Empty: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::client_certificate")]
+    #[schemars(with = "String")]
     pub client_certificate: Option<String>,
     /// Whether it may get credentials over plain HTTP although it is on another machine. Absent:
     /// as before, while the host stays the same.
@@ -183,12 +187,16 @@ pub struct ServerConfig {
     pub networks: Vec<String>,
     /// PEM certificates of the only CAs that are trusted for this server.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::ca")]
+    #[schemars(with = "String")]
     pub ca: Option<String>,
     /// Whether each request carries a signed assertion.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sign_requests: bool,
     /// `stored:NAME` of the credential with a client certificate and its key.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::client_certificate")]
+    #[schemars(with = "String")]
     pub client_certificate: Option<String>,
     /// Whether the server may get credentials over plain HTTP although it is on another machine.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -222,6 +230,8 @@ pub struct ServerConfig {
     /// The hashes of each tool's accepted definitions. All others are quarantined. Without this
     /// field, accepted tools are left as they are.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::restriction::tools")]
+    #[schemars(with = "BTreeMap<String, Vec<String>>")]
     pub tools: Option<BTreeMap<String, Vec<String>>>,
 }
 

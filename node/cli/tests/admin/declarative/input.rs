@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::fs;
 
+use serde_json::json;
+
 use tollbook_kit::assert_has;
 
 use super::{OPEN, stdout};
@@ -29,7 +31,7 @@ const MISTAKES: [(&str, u32, &str); 22] = [
     ("policies:\n  p:\n    file: gone.json", 6, "cannot read"),
     ("policies:\n  p:\n    document:\n      version: '1'\n      defualt: allow", 8, "defualt"),
     ("roles:\n  bob:\n    role: root", 6, "root"),
-    ("grants:\n  g:\n    server: s\n    binding:", 7, "grants.g.binding: this field has no value"),
+    ("grants:\n  g:\n    server: s\n    binding:", 7, "`binding` has no value"),
     ("grants:\n  g:\n    server: s\n    issuer: null", 7, "lift its restriction"),
     ("roles:\n  bob: {role: approver, servers: }", 5, "lift its restriction"),
     ("    ca:", 4, "lift its restriction"),
@@ -48,6 +50,36 @@ fn each_mistake_is_refused_with_its_file_and_line_and_changes_nothing() {
         assert!(!said.contains("canary"), "{said}");
     }
     assert_eq!(fixture.records("admin"), before);
+}
+
+#[test]
+fn the_admin_api_refuses_a_restriction_that_is_null() {
+    let fixture = ClusterFixture::of(1, "");
+    let assert_refused = |route: &str, body: &str, field: &str| {
+        let response = fixture.api(0, &fixture.token(), route, body);
+        assert_has(&response.body, &format!("`{field}` has no value"));
+    };
+    for (route, fields) in [
+        ("POST grants", "binding issuer"),
+        ("PUT servers/s", "ca client_certificate"),
+        ("PUT checks/c", "ca"),
+        ("PUT destinations/d", "ca"),
+        ("PUT issuers/i", "ca"),
+    ] {
+        for field in fields.split(' ') {
+            assert_refused(route, &json!({ field: null }).to_string(), field);
+        }
+    }
+    for (section, fields) in [
+        ("grants", "binding issuer owner"),
+        ("roles", "servers"),
+        ("servers", "ca client_certificate tools"),
+    ] {
+        for field in fields.split(' ') {
+            let body = json!({ "configuration": { section: { "x": { field: null } } } });
+            assert_refused("POST configuration/plan", &body.to_string(), field);
+        }
+    }
 }
 
 #[test]

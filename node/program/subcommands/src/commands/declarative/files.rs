@@ -104,13 +104,9 @@ impl ConfigFiles {
     }
 
     fn lint(&mut self, file: &SourceFile, text: &str) {
-        let mut report = |severity: Severity, line, path: &[&str], message: &str| {
+        let mut report = |line, path: &[&str], message: &str| {
             let located = || format!("{}: {}: {message}", place(&file.path, line), path.join("."));
-            if severity == Severity::Error {
-                if self.errors.len() < MESSAGES_MAX {
-                    self.errors.push(located());
-                }
-            } else if self.warnings.len() < MESSAGES_MAX {
+            if self.warnings.len() < MESSAGES_MAX {
                 self.warnings.push(located());
             } else if self.warnings.len() == MESSAGES_MAX {
                 self.warnings.push("further warnings about the files are not shown".to_owned());

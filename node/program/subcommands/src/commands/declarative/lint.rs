@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use tollbook_api::Severity;
 use tollbook_policy::placeholders;
 
 use super::outline::{YamlField, YamlOutline};
@@ -23,8 +22,8 @@ const RESTRICTIONS: [&str; 8] = [
 /// Operators that take text as well as numbers.
 const UNTYPED_OPERATORS: [&str; 6] = ["eq", "neq", "in", "not_in", "contains", "not_contains"];
 
-/// Takes a finding's severity, its line, the path of its field, and its message.
-type ReportLint<'r> = &'r mut dyn FnMut(Severity, u64, &[&str], &str);
+/// Takes a warning's line, the path of its field, and its message.
+type ReportLint<'r> = &'r mut dyn FnMut(u64, &[&str], &str);
 
 /// `source` is the text of the document's file.
 pub(super) fn check(source: &str, document: &YamlOutline, report: ReportLint<'_>) {
@@ -49,28 +48,12 @@ fn check_fields<'d>(
     }
     for field in parent.fields() {
         path.push(&field.name);
-        if matches!(field.value, YamlOutline::Null) && needs_value(path) {
-            let message = "this field has no value, which would lift its restriction; give it a \
-                           value, or remove it";
-            report(Severity::Error, field.line, path, message);
-        } else if let Some(message) = empty_value(path, field).or_else(|| variable(path, field)) {
-            report(Severity::Warning, field.line, path, message);
+        if let Some(message) = empty_value(path, field).or_else(|| variable(path, field)) {
+            report(field.line, path, message);
         }
         check_fields(source, path, &field.value, report);
         path.pop();
     }
-}
-
-/// Whether this is a restriction that parses as absent if it has no value. Other restrictions do
-/// not parse without one, and the node checks those of `sso`.
-fn needs_value(path: &[&str]) -> bool {
-    matches!(
-        path,
-        ["grants", _, "binding" | "issuer" | "owner"]
-            | ["roles", _, "servers"]
-            | ["servers", _, "ca" | "client_certificate" | "tools"]
-            | ["checks" | "destinations" | "issuers", _, "ca"]
-    )
 }
 
 fn empty_value(path: &[&str], field: &YamlField) -> Option<&'static str> {
@@ -137,6 +120,6 @@ fn check_operand(source: &str, path: &[&str], operand: &YamlField, report: Repor
             "`{written:.80}` is read as the {kind} {read}, which matches no text; put it in \
              quotes, or {otherwise} if you mean the {kind}"
         );
-        report(Severity::Warning, item.line, path, &message);
+        report(item.line, path, &message);
     }
 }
