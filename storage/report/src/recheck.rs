@@ -3,7 +3,7 @@
 
 use super::show::{clean, count};
 use tollbook_audit::quoting::ReportJson;
-use tollbook_audit::verdict::Verdict;
+use tollbook_audit::verdict::{Conclusion, Verdict};
 
 /// What a recheck of the allowed calls found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,12 @@ pub(super) fn lines(recheck: Option<&RecheckSummary>, is_narrowed: bool) -> Vec<
         count(recheck.violated),
         count(recheck.not_checkable)
     )]);
+    // No count explains why such a result is incomplete.
+    if recheck.not_checkable == 0
+        && let Some(part) = recheck.verdict.parts(Conclusion::Incomplete).next()
+    {
+        lines.push(format!("Not checked: {}.", clean(part)));
+    }
     if recheck.left_to_prompt > 0 {
         lines.push(format!(
             "Left to the client's prompt, whose answer is not recorded: {}.",

@@ -109,7 +109,9 @@ fn a_partial_export_over_the_api_proves_its_end_and_names_no_other_user() {
     assert!(printed.starts_with("valid\n") && printed.contains("complete until"), "{printed}");
     let records = audit.fixture.home.path().join("ann/partial/records.jsonl");
     assert!(!fs::read_to_string(records).unwrap().contains("ben-bot"));
-    assert_has(&audit.both("recheck ann --identity key --trust n0/trust.policy", 0), "1 confirmed");
+    let rechecked = audit.both("recheck ann --identity key --trust n0/trust.policy", 4);
+    assert_has(&rechecked, "1 confirmed");
+    assert_has(&rechecked, "cannot show whether a call passed a lock");
     audit.export("nobody --user nobody", 6);
     let monitor = audit.fixture.user("max", "monitor").1;
     let addr = audit.fixture.nodes[0].address("admin");

@@ -305,8 +305,8 @@ pub enum RecheckResult {
     Enforced,
     /// At least one call should not have passed.
     Violated,
-    /// No violation was found, but some calls could not be checked or may be left out, or there
-    /// was no allowed call.
+    /// No violation was found, but some calls could not be checked or may be left out, the export
+    /// is partial, or there was no allowed call.
     Incomplete,
     /// The export failed verification, so no call was checked.
     Unverified,
@@ -360,6 +360,13 @@ impl RecheckReport {
             verdict.unchecked("whether the oldest calls are included", "ask for a whole export");
         }
         verdict.join(of_log);
+        // Adding these records to the export would not help: nothing could prove that it has all.
+        if self.verification.partial.is_some() {
+            verdict.unchecked(
+                "locks and suspensions, which a partial export does not have",
+                "ask for a whole export, which shows whether a call passed a lock or a suspension",
+            );
+        }
         verdict
     }
 
@@ -408,8 +415,8 @@ impl RecheckReport {
         }
         if self.verification.partial.is_some() {
             lines.push(
-                "other grants, locks, and whether this partial export has every change to its own \
-                 grants and tools",
+                "other grants, locks, suspensions, and whether this partial export has every \
+                 change to its own grants and tools",
             );
         }
         lines
@@ -474,6 +481,11 @@ impl fmt::Display for RecheckReport {
                     "{word}: no violation found, but nothing shows who signed the records"
                 )?;
             }
+            (0, 0) if log.partial.is_some() => writeln!(
+                f,
+                "{word}: no violation found, but a partial export cannot show whether a call \
+                 passed a lock or a suspension; ask for a whole export"
+            )?,
             (0, 0) if totals.excluded > 0 => {
                 writeln!(
                     f,

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use tollbook_audit::dir::VerifyOptions;
 use tollbook_audit::record::{Approval, Reservation};
+use tollbook_audit::verdict::Conclusion;
 use tollbook_audit::{Micros, Record};
 use tollbook_evidence::package::read_identities;
 use tollbook_evidence::recheck::{
@@ -32,6 +33,7 @@ const SECOND: u64 = 1_000_000;
 const HOUR: u64 = 3_600 * SECOND;
 const ANNA: &str = "AnnaGrant001";
 const CARL: &str = "CarlGrant001";
+const LOCKS: &str = "locks and suspensions, which a partial export does not have";
 
 const POLICY: &str = r#"{"version": "1", "default": "allow", "hide": ["wipe"], "tools": {
   "refund": {"schema": "closed", "deny_if": [
@@ -314,7 +316,6 @@ fn a_call_that_passed_a_lock_is_found() {
         let mut s = Scenario::new();
         place(&mut s, selector, "");
         let id = s.run(call("browse", "{}"));
-        // An export of one grant has no locks.
         let (report, found) = s.recheck(None);
         assert_eq!(
             (report.assess().exit_code(), &*found[0].call, found[0].kind),
@@ -340,6 +341,20 @@ fn a_call_that_passed_a_lock_is_found() {
         s.run(call("browse", "{}"));
         assert_eq!(s.recheck(None).0.assess().exit_code(), 0, "{selector:?}");
     }
+}
+
+#[test]
+fn a_partial_export_does_not_pass_because_it_has_no_locks() {
+    let mut s = Scenario::new();
+    s.log.admin(("lock_add", "0000002a", "target"), 0, &[("grant", "", ANNA)]);
+    s.run(call("browse", "{}"));
+    // The next call proves the end of the period.
+    s.log.until = Some(Micros(s.log.now()));
+    s.run(TestCall { payload: TestPayload::Uncaptured, ..call("browse", "{}") });
+    let (report, _) = s.recheck(Some(ANNA));
+    assert_eq!((report.result(), report.assess().exit_code()), (RecheckResult::Incomplete, 4));
+    let first_line = "incomplete: no violation found, but a partial export cannot show whether";
+    assert!(report.to_string().starts_with(first_line), "{report}");
 }
 
 #[test]
@@ -499,7 +514,7 @@ fn the_call_that_proves_the_end_of_a_period_is_not_checked() {
     s.run(TestCall { payload: TestPayload::Uncaptured, ..call("send", "{}") });
     let (report, found) = s.recheck(Some(ANNA));
     assert!(found.is_empty(), "{found:?}");
-    assert_eq!(report.assess().exit_code(), 0, "{report}");
+    assert_eq!(Vec::from_iter(report.assess().parts(Conclusion::Incomplete)), [LOCKS]);
     let edge = "out of scope: calls at or after 2026-05-28T00:02:01";
     assert!(report.to_string().contains(edge), "{report}");
     assert_eq!(report.totals.unwrap().confirmed, 1);
@@ -558,12 +573,13 @@ fn a_partial_export_whose_start_is_not_proven_is_incomplete() {
     let mut s = Scenario::new();
     s.run(call("browse", "{}"));
     let (mut report, _) = s.recheck(Some(ANNA));
-    for (is_start_pruned, exit_code) in [(false, 0), (true, 4)] {
+    let oldest = "whether the oldest calls are included";
+    for (is_start_pruned, unchecked) in [(false, &[LOCKS][..]), (true, &[oldest, LOCKS])] {
         let partial = report.verification.partial.as_mut().unwrap();
         for run in partial.grants.values_mut() {
             (run.is_start_pruned, run.is_end_proven) = (is_start_pruned, true);
         }
-        assert_eq!(report.assess().exit_code(), exit_code, "{report}");
+        assert_eq!(Vec::from_iter(report.assess().parts(Conclusion::Incomplete)), unchecked);
     }
     assert!(report.to_string().contains("oldest remaining calls"));
 }
