@@ -22,13 +22,6 @@ pub struct RecordedRetention {
 }
 
 impl RecordedRetention {
-    /// A partial export of an earlier release lacks the changes after its period, so the default
-    /// may have applied since.
-    #[must_use]
-    pub fn of_partial_export() -> Self {
-        Self { seconds: None, ended_until: cutoff(now(), DEFAULT_SECONDS) }
-    }
-
     /// Takes the records in order. A baseline has the retention, and a change also the former one.
     pub fn note(&mut self, record: &[u8]) {
         if !RecordKind::Admin.is_of(record) && !RecordKind::Baseline.is_of(record) {

@@ -416,7 +416,7 @@ impl RecheckReport {
         if self.verification.partial.is_some() {
             lines.push(
                 "other grants, locks, suspensions, and whether this partial export has every \
-                 change to its own grants and tools",
+                 change to its own grants, its tools and the retention of payloads",
             );
         }
         lines

@@ -74,7 +74,6 @@ impl RecordVisitor for RecheckSurvey {
         };
         if outline.is_partial {
             self.history = History::of_partial_export();
-            self.losses.retention = RecordedRetention::of_partial_export();
         }
     }
 

@@ -474,6 +474,24 @@ fn unknown_arguments_are_never_reported_as_fine() {
 }
 
 #[test]
+fn arguments_count_as_expired_only_after_the_recorded_retention() {
+    // The call is more than 90 days old. The retention becomes a century, or a day.
+    for (seconds, unchecked, excluded) in
+        [("3153600000", &[UncheckedReason::Expired][..], 0), ("86400", &[], 1)]
+    {
+        let mut s = Scenario::new();
+        let fields = [("retention_seconds", "7776000", seconds)];
+        s.log.admin(("capture_set", "capture", "arguments"), 0, &fields);
+        s.run(TestCall { payload: TestPayload::Expired, ..call("refund", r#"{"amount":12000}"#) });
+        for grant in [None, Some(ANNA)] {
+            let (report, _) = s.recheck(grant);
+            assert_eq!(reasons(&report), unchecked, "{grant:?}: {report}");
+            assert_eq!(report.totals.unwrap().excluded, excluded, "{grant:?}");
+        }
+    }
+}
+
+#[test]
 fn harmless_arguments_cannot_be_swapped_in() {
     let [mut guilty, mut innocent] = [Scenario::new(), Scenario::new()];
     guilty.run(call("refund", r#"{"amount":12000}"#));

@@ -38,6 +38,8 @@ const RECORDS_PER_ENTRY: usize = 64;
 pub(crate) enum TestPayload {
     #[default]
     Stored,
+    /// Stored, and exported as expired.
+    Expired,
     Uncaptured,
     TooLarge,
 }
@@ -307,7 +309,7 @@ impl SignedLog {
             sign_in: call.sign_in,
             request: call.request,
             payload: match call.payload {
-                TestPayload::Stored => Some(stored),
+                TestPayload::Stored | TestPayload::Expired => Some(stored),
                 TestPayload::Uncaptured => None,
                 TestPayload::TooLarge => Some(RecordedPayload::Missing("too_large")),
             },
@@ -324,8 +326,9 @@ impl SignedLog {
             sender: None,
         };
         self.push(Some(&id), &Record::Intent(intent));
-        if self.is_erased {
-            let line = json!({"index": index, "call": id, "path": "args", "missing": "erased"});
+        if self.is_erased || call.payload == TestPayload::Expired {
+            let missing = if self.is_erased { "erased" } else { "expired" };
+            let line = json!({"index": index, "call": id, "path": "args", "missing": missing});
             writeln!(self.payloads, "{} {line}", call.grant).expect("the folder is writable");
         } else if call.payload == TestPayload::Stored {
             let opened = |text| json!({"opened": {"value": text, "opening": hex(&claims_opening)}});
