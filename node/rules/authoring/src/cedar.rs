@@ -2,8 +2,7 @@
 //!
 //! Each condition becomes a test that is *surely* true or *surely* false. Where there is no such
 //! test, the calls are denied and a note says so. So a translation allows no more than its
-//! original, with one exception that also gets a note: Cedar cannot match other spellings of a
-//! denied text.
+//! original.
 
 mod dialect;
 mod export;

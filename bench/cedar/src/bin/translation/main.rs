@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tollbook_authoring::cedar::{ExportOptions, ImportOptions, export, import};
 use tollbook_authoring::tools::DescribedTool;
 use tollbook_policy::json::{ProfileLimits, parse};
-use tollbook_policy::{CallInputs, ConditionEdition, Pin, Policy};
+use tollbook_policy::{CallInputs, Pin, Policy};
 
 use self::generate::{CaseGenerator, TOOLS};
 
@@ -80,14 +80,9 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn tollbook_allows(
-    policy: &Policy,
-    tool: &str,
-    arguments: &Value,
-    edition: ConditionEdition,
-) -> Result<bool, Failure> {
+fn tollbook_allows(policy: &Policy, tool: &str, arguments: &Value) -> Result<bool, Failure> {
     let json = parse(arguments.to_string(), &ProfileLimits::CALL).map_err(|it| it.to_string())?;
-    let inputs = CallInputs { edition, ..CallInputs::default() };
+    let inputs = CallInputs::default();
     Ok(policy.denial(tool, Some(json.root()), Pin::Free(None), &inputs).is_none())
 }
 
@@ -145,9 +140,10 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
     if let Some(error) = validated.validation_errors().next() {
         return Err(format!("{error}\n{text}\n{}\n{}", copy.policies, copy.schema).into());
     }
-    // Only an export with this note may allow other spellings, as the third edition does.
-    let is_exact = copy.notes.iter().any(|note| note.message.contains("other spellings"));
-    let edition = if is_exact { ConditionEdition::Third } else { ConditionEdition::default() };
+    // Such an export must allow no more either, but need not reach half of the original's calls.
+    let denies_text = copy.notes.iter().any(|note| note.message.contains("other spellings"));
+    let mut uncounted = Counts::default();
+    let counts = if denies_text { &mut uncounted } else { counts };
     for _ in 0..CALLS_PER_POLICY {
         // Wrong types must be denied even without the schema. Unknown names need it.
         let tool = dice.pick(&TOOLS);
@@ -155,7 +151,7 @@ fn exported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
         let call = dice.call(needs_schema);
         let is_copied = cedar_allows(&policies, needs_schema.then_some(&schema), tool, &call)?;
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policies);
-        counts.add(tollbook_allows(&policy, tool, &call, edition)?, is_copied, &case)?;
+        counts.add(tollbook_allows(&policy, tool, &call)?, is_copied, &case)?;
     }
     Ok(())
 }
@@ -171,7 +167,7 @@ fn imported(dice: &mut CaseGenerator, counts: &mut Counts) -> Result<(), Failure
         let call = dice.call(true);
         let case = || format!("{tool} {call}\n{text}\n{}", copy.policy);
         let original = cedar_allows(&policies, None, tool, &call)?;
-        let is_copied = tollbook_allows(&policy, tool, &call, ConditionEdition::default())?;
+        let is_copied = tollbook_allows(&policy, tool, &call)?;
         counts.add(original, is_copied, &case)?;
     }
     Ok(())

@@ -101,7 +101,7 @@ pub(super) enum PolicyCommand {
     /// Translate a policy to Cedar (offline)
     ///
     /// Calls that depend on what Cedar cannot express are denied, and a warning names the place.
-    /// A warning also names each denied text whose other spellings Cedar would allow.
+    /// That includes a denied text, because Cedar cannot match its other spellings.
     #[command(after_help = "Example:\n  \
         tollbook policy export --cedar refunds.json --tools tools.json --out cedar")]
     Export(cedar::PolicyExportArgs),

@@ -47,7 +47,7 @@ pub struct CedarExport {
     pub schema: String,
     /// How many tools are permitted.
     pub permitted: usize,
-    /// What the translation leaves out, denies, or compares more exactly.
+    /// What the translation leaves out or denies.
     pub notes: Vec<TranslationNote>,
 }
 
@@ -242,9 +242,10 @@ fn test_of(
     if test.passes_respelled {
         notes.add(
             condition,
-            "Cedar compares texts exactly, so it allows other spellings that this condition \
-             denies, such as another letter case; list the allowed values instead",
+            "Cedar cannot match other spellings of a denied text, such as another letter case, so \
+             calls that depend on this condition are denied; list the allowed values instead",
         );
+        return None;
     }
     Some(test.text)
 }

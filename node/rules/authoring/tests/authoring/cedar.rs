@@ -271,7 +271,7 @@ fn export_reports_and_denies_untranslatable_rules() {
 }
 
 #[test]
-fn export_reports_each_condition_that_denies_other_spellings() {
+fn export_reports_a_denied_text_and_permits_no_call_that_depends_on_it() {
     for (step, path, op, value, wanted) in [
         ("deny_if", "args.a", "eq", json!("prod"), true),
         ("deny_if", "args.a", "in", json!(["prod"]), true),
@@ -289,8 +289,23 @@ fn export_reports_each_condition_that_denies_other_spellings() {
         let rule = json!({"conditions": [{"path": path, "op": op, "value": value}]});
         let found = exported(&json!({"version": "1", "tools": {"t": {step: [rule]}}}).to_string());
         let is_noted = found.notes.iter().any(|it| it.message.contains("other spellings"));
-        assert_eq!((found.permitted, is_noted), (1, wanted), "{step} {rule}");
+        assert_eq!((found.permitted, is_noted), (usize::from(!wanted), wanted), "{step} {rule}");
     }
+}
+
+#[test]
+fn export_permits_the_calls_that_another_condition_clears_of_a_denied_text() {
+    let rule = json!({"conditions": [
+        {"path": "args.a", "op": "eq", "value": "prod"},
+        {"path": "args.n", "op": "gt", "value": 5},
+    ]});
+    let found = exported(&json!({"version": "1", "tools": {"t": {"deny_if": [rule]}}}).to_string());
+    let copy = import(&found.policies, ImportOptions::default()).unwrap();
+    let policy = check(&copy.policy).unwrap();
+    let decided = [r#"{"a":"PROD","n":5}"#, r#"{"a":"PROD","n":6}"#]
+        .map(|call| decision(&policy, &mut Counters::new(), "t", call));
+    assert_eq!(decided, ["allow", "deny"]);
+    assert!(!found.policies.contains("prod"), "{}", found.policies);
 }
 
 #[test]
