@@ -1,7 +1,7 @@
 //! Operating real nodes: configuration and reload, TLS, cluster formation, `status` and `doctor`.
 
 mod bootstrap;
-mod bucket;
+pub(crate) mod bucket;
 mod certificates;
 mod config;
 mod doctor;

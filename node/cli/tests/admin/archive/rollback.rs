@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
@@ -11,8 +12,9 @@ use tollbook_kit::{Node, assert_has, code, eventually, run_with, stderr, tollboo
 
 use super::tail::is_allowed;
 use super::{Archiving, files_in};
+use crate::operations::bucket;
 use crate::payments::recheck;
-use crate::tools::fixture::{Agent, tool};
+use crate::tools::fixture::{Agent, ClusterFixture, tool};
 
 fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
@@ -97,6 +99,42 @@ fn a_reverted_node_is_locked_before_it_serves_and_leaves_the_archive_alone() {
     assert!(is_allowed(&pays(&it.agent, &it.fixture.nodes[0], 2)));
     eventually(|| it.fixture.run("status", 0).contains("keep it as evidence").then_some(()));
     assert!(it.contents() == archived);
+}
+
+#[test]
+fn a_reverted_node_waits_for_a_slow_archive_before_it_serves() {
+    let pause = Arc::new(Mutex::new(()));
+    let awaited = Arc::clone(&pause);
+    let url = bucket::serve_with(move || {
+        drop(awaited.lock());
+        false
+    });
+    let key = tempfile::NamedTempFile::new().unwrap();
+    fs::write(key.path(), "name:secret").unwrap();
+    let settings = format!(
+        "[archive]\nurl = \"{url}/records\"\nkeys_url = \"{url}/keys\"\ninterval = \"200ms\"\n\
+         credentials = \"file:{}\"\nlock_period = \"1d\"\n",
+        key.path().display()
+    );
+    let mut fixture = ClusterFixture::of(1, &settings);
+    fixture.server("s", &[json!({"tools": [tool("pay", "")]})]);
+    let agent = fixture.agent("s", &json!({}));
+    let node = &mut fixture.nodes[0];
+    take_snapshot(node);
+    eventually(|| is_allowed(&pays(&agent, node, 1)).then_some(()));
+    eventually(|| {
+        let status = node.run(&["status", "--output", "json"]);
+        let status: Value = serde_json::from_slice(&status.stdout).ok()?;
+        (status["archive"]["backlog"] == 0).then_some(())
+    });
+    revert(node);
+
+    let paused = pause.lock().unwrap();
+    node.spawn(&mut node.serve_command());
+    node.next_log_line("still comparing the audit log with the archive");
+    drop(paused);
+    node.next_log_line("ready data=http");
+    assert_has(&pays(&agent, node, 2), "[LOCKED]");
 }
 
 #[test]

@@ -15,12 +15,17 @@ type Objects = BTreeMap<String, Vec<u8>>;
 
 /// Returns the URL without a path. While `is_down` is set, it denies every request.
 pub(crate) fn serve(is_down: Arc<AtomicBool>) -> String {
+    serve_with(move || is_down.load(Ordering::Relaxed))
+}
+
+/// Asks `is_down` before each request, so a test can also delay the response.
+pub(crate) fn serve_with(is_down: impl Fn() -> bool + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         let mut objects = Objects::new();
         for stream in listener.incoming().flatten() {
-            answer(&stream, &mut objects, is_down.load(Ordering::Relaxed));
+            answer(&stream, &mut objects, is_down());
         }
     });
     url

@@ -23,8 +23,11 @@ use crate::audit_log::AuditLog;
 use crate::config::ArchiveSettings;
 use crate::{background, log_key_store};
 
-/// How long a starting node waits for the comparison. After that, the first upload makes it.
-const COMPARED_AT_START_WITHIN: Duration = Duration::from_secs(5);
+/// How long a starting node waits for the comparison. After that, the first upload makes it. A
+/// bucket that is out of service fails much sooner, by the timeouts of its requests.
+const COMPARED_AT_START_WITHIN: Duration = Duration::from_mins(2);
+/// When a starting node says what it is waiting for.
+const WAIT_LOGGED_AFTER: Duration = Duration::from_secs(5);
 /// The pause before a lock is proposed again.
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A recovery's record follows the first lost one by at most the entries that were in flight.
@@ -35,7 +38,14 @@ pub async fn check_at_start(audit_log: &AuditLog) {
     if audit_log.identity.config.archive.url.is_none() {
         return;
     }
-    let error = match tokio::time::timeout(COMPARED_AT_START_WITHIN, compare(audit_log)).await {
+    let mut comparing = Box::pin(compare(audit_log));
+    let mut compared = tokio::time::timeout(WAIT_LOGGED_AFTER, &mut comparing).await;
+    if compared.is_err() {
+        tracing::warn!("still comparing the audit log with the archive; calls wait for the result");
+        let rest = COMPARED_AT_START_WITHIN.saturating_sub(WAIT_LOGGED_AFTER);
+        compared = tokio::time::timeout(rest, comparing).await;
+    }
+    let error = match compared {
         Ok(Ok(ArchiveComparison::Continues(_))) => return,
         Ok(Ok(ArchiveComparison::Lost(lost))) => return record(audit_log, &lost).await,
         Ok(Err(error)) => with_causes(&error),
