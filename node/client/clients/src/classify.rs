@@ -44,8 +44,15 @@ pub(crate) fn classify_entry(
     gateways: &[&str],
 ) -> Result<(ImportAction, Vec<PlaintextSecret>), SyntaxFault> {
     let own = own_gateway(client, &entry.node);
+    let is_unknown =
+        !gateways.is_empty() && own.as_ref().is_some_and(|url| !url.is_one_of(gateways));
+    // Even at an unknown address, the server's ID is no secret, and the token must not be moved.
+    let own = own.map(|url| url.host_and_port);
     let gateways = &Vec::from_iter(gateways.iter().copied().chain(own));
-    let (does, mut secrets) = by_known_members(client, entry, gateways)?;
+    let (mut does, mut secrets) = by_known_members(client, entry, gateways)?;
+    if is_unknown && matches!(does, ImportAction::List(SkipReason::BehindGateway)) {
+        does = ImportAction::List(SkipReason::UnknownGateway);
+    }
     let mut rest = EntrySearch::new(client, gateways);
     rest.sweep("", "", &entry.node);
     // Deduplicate: a secret in a URL is already listed under its URL part, not its field.
@@ -61,9 +68,9 @@ pub(crate) fn classify_entry(
     Ok((does, secrets))
 }
 
-/// The host of the gateway that an entry shows to be using, so that no node has to be asked. The
+/// The URL of the gateway that an entry shows to be using, so that no node has to be asked. The
 /// URL alone does not show it: the entry must also send a token.
-fn own_gateway<'t>(client: Client, entry: &'t TreeNode<'_>) -> Option<&'t str> {
+fn own_gateway<'t>(client: Client, entry: &'t TreeNode<'_>) -> Option<EntryUrl<'t>> {
     let launch = Launch::of(entry);
     let address = address_of(entry).ok()?.and_then(|it| it.node.scalar());
     let url = EntryUrl::find(address.or_else(|| launch.remote())?.trim())?;
@@ -75,7 +82,7 @@ fn own_gateway<'t>(client: Client, entry: &'t TreeNode<'_>) -> Option<&'t str> {
         });
     let has_token =
         launch.is_tollbook() || names_token(entry) || (has_variable && url.has_server_id());
-    (has_token && url.is_like_endpoint()).then_some(url.host_and_port)
+    (has_token && url.is_like_endpoint()).then_some(url)
 }
 
 /// Whether the entry has a grant's token, or names it as `tollbook client snippet` does.

@@ -31,6 +31,8 @@ pub enum ImportAction {
 pub enum SkipReason {
     /// It already points to the gateway.
     BehindGateway,
+    /// It has the form of a gateway's entry, but not one of the gateway's addresses.
+    UnknownGateway,
     /// The client does not use the entry as it is written.
     Ignored,
     /// It needs no secret: a public server, or one where the client signs in itself.
@@ -97,6 +99,7 @@ impl SkipReason {
     pub fn word(self) -> &'static str {
         match self {
             Self::BehindGateway => "behind_gate",
+            Self::UnknownGateway => "unknown_gateway",
             Self::Ignored => "ignored",
             Self::NoCredential => "no_credential",
             Self::Placeholder => "placeholder",

@@ -120,6 +120,17 @@ fn the_gateways_own_url_is_no_secret_and_is_not_moved() {
             let import = read(Client::ClaudeCode, &text, &[]).unwrap();
             let does = &import.entries()[0].does;
             assert!(matches!(does, ImportAction::List(SkipReason::BehindGateway)), "{entry}");
+            for (gateway, word) in [
+                ("gateway.example:443", "behind_gate"),
+                ("gateway.example:7300", "unknown_gateway"),
+                ("other.example:443", "unknown_gateway"),
+            ] {
+                let import = read(Client::ClaudeCode, &text, &[gateway]).unwrap();
+                let found = &import.entries()[0];
+                let is_listed = matches!(found.does, ImportAction::List(why) if why.word() == word);
+                assert!(is_listed, "{gateway}: {found:?}");
+                assert_eq!(found.secrets.len(), wanted.len(), "{gateway}: {found:?}");
+            }
         }
     }
 }
