@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 
 use tollbook_state::{Destination, Micros, State};
 
@@ -16,6 +17,8 @@ pub struct Deliveries {
     is_archive_failing: AtomicBool,
     /// Only on the node that uploads to `archive.url`.
     pub(crate) upload: Mutex<Option<UploadProgress>>,
+    /// A stopping node's request for a last upload, which gets the reason if that fails.
+    pub(crate) last_upload: Mutex<Option<oneshot::Sender<Result<(), String>>>>,
     /// Why the last attempt to evict archived records failed.
     pub(crate) eviction: Mutex<Option<String>>,
 }

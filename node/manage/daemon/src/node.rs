@@ -223,7 +223,8 @@ impl ServingNode {
     }
 
     /// Shuts down gracefully: stops accepting calls, lets in-flight calls finish within the drain
-    /// timeout, closes the rest as `unknown`, signs a final checkpoint, and flushes.
+    /// timeout, closes the rest as `unknown`, uploads to the archive, signs a final checkpoint,
+    /// and flushes.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_in_order())
     }
@@ -235,6 +236,8 @@ impl ServingNode {
         // gone.
         membership::resign(&node.probe).await;
         node.gateway.end().await;
+        // An upload writes records of its own, which must precede the record of the stop.
+        archiving::upload_last(&node.audit_log).await;
         let stop = Command::NodeStop { software: version::software() };
         match tokio::time::timeout(STOP_RECORDED_WITHIN, node.cluster.commit(&stop)).await {
             Ok(Ok(_)) => {}

@@ -40,6 +40,30 @@ fn unlocked(archiving: &Archiving) -> (Node, Value) {
 }
 
 #[test]
+fn a_graceful_stop_archives_the_last_changes_or_warns() {
+    const WARNING: &str = "the archive may lack the newest records";
+    let mut it = Archiving::of(1);
+    it.wait_for(0);
+    it.fixture.nodes[0].kill();
+    let states = it.files("state").len();
+    let mut serve = it.fixture.nodes[0].serve_command();
+    it.fixture.nodes[0].restart_as(serve.env("TOLLBOOK_ARCHIVE_INTERVAL", "30s"));
+    eventually(|| (it.files("state").len() > states).then_some(()));
+    it.fixture.run("team add later", 0);
+    it.fixture.nodes[0].terminate();
+    let log = it.fixture.nodes[0].latest_log();
+    assert!(!log.contains(WARNING), "{log}");
+    let (restored, missing) = unlocked(&it);
+    assert_eq!(missing, json!([]));
+    assert_has(&restored.json(&["team", "list"]).to_string(), "later");
+
+    serve.env("TOLLBOOK_ARCHIVE_URL", it.fixture.home.path().join("unmounted"));
+    it.fixture.nodes[0].restart_as(&mut serve);
+    it.fixture.nodes[0].terminate();
+    assert_has(&it.fixture.nodes[0].latest_log(), WARNING);
+}
+
+#[test]
 fn each_change_is_listed_with_a_lock_of_its_own() {
     let mut it = Archiving::of(1);
     it.fixture.server("other", &[json!([tool("pay", "")])]);

@@ -16,7 +16,7 @@ use tollbook_state::command::Command;
 use tollbook_state::{CommandResult, GATEWAY_ACTOR};
 use tollbook_upstream::with_causes;
 
-use crate::audit_log::{AuditLog, rollback};
+use crate::audit_log::{AuditLog, checkpoint, rollback};
 use crate::background;
 use crate::deliveries::UploadProgress;
 
@@ -29,16 +29,51 @@ const STATE_EVERY: Duration = Duration::from_hours(23);
 const POINT_AGE_MAX: Duration = Duration::from_secs(2);
 /// How long an upload waits for a checkpoint over the record of a point.
 const SIGNED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a stopping node waits for its last upload.
+const LAST_UPLOAD_WITHIN: Duration = Duration::from_secs(5);
 
-/// Uploads while this node is the leader, until the node stops.
+/// Archives what a stopping node has recorded, unless another node leads and so does that. Call it
+/// after the last call has ended.
+pub async fn upload_last(audit_log: &AuditLog) {
+    if audit_log.identity.config.archive.url.is_none() {
+        return;
+    }
+    let error = if audit_log.gateway.health.has_failed() {
+        "this node has failed".to_owned()
+    } else if audit_log.cluster.status().leads {
+        let uploaded = async {
+            checkpoint::make(audit_log).await;
+            let (done, result) = tokio::sync::oneshot::channel();
+            *audit_log.identity.deliveries.last_upload.lock() = Some(done);
+            result.await
+        };
+        match tokio::time::timeout(LAST_UPLOAD_WITHIN, uploaded).await {
+            Ok(Ok(Ok(()))) => return,
+            Ok(Ok(Err(error))) => error,
+            Ok(Err(_)) | Err(_) => "the upload did not finish in time".to_owned(),
+        }
+    } else if audit_log.cluster.status().leader.is_some() {
+        return;
+    } else {
+        "the cluster has no leader".to_owned()
+    };
+    tracing::warn!(
+        error,
+        "the archive may lack the newest records; keep the data directory until `tollbook status` \
+         shows a later upload"
+    );
+}
+
+/// Uploads while this node is the leader, until its last upload or its end.
 pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
     let identity = &audit_log.identity;
-    let health = &audit_log.gateway.health;
     let settings = &identity.config.archive;
     let clock = identity.clock;
     let mut memory = UploadMemory::default();
     let mut due = None;
-    while settings.url.is_some() && !health.stops_within(CHECK_EVERY).await {
+    while settings.url.is_some()
+        && audit_log.ended.run_until_cancelled(tokio::time::sleep(CHECK_EVERY)).await.is_some()
+    {
         if !audit_log.cluster.status().leads {
             if due.take().is_some() {
                 memory = UploadMemory::default();
@@ -49,7 +84,8 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
         }
         let began = clock.moment();
         let began_at = clock.wall();
-        if due.is_some_and(|due| began < due) {
+        let last = identity.deliveries.last_upload.lock().take();
+        if last.is_none() && due.is_some_and(|due| began < due) {
             continue;
         }
         identity.deliveries.upload.lock().get_or_insert(UploadProgress {
@@ -61,6 +97,10 @@ pub async fn upload_regularly(audit_log: Arc<AuditLog>) {
         });
         let result;
         (memory, result) = run_upload(&audit_log, memory).await;
+        if let Some(done) = last {
+            drop(done.send(result.map_err(|error| with_causes(&error))));
+            return;
+        }
         due = Some(match &result {
             // Only new settings end the second.
             Ok(()) | Err(ArchiveError::HasLostRecords) => began.after(settings.interval),
@@ -93,7 +133,7 @@ impl UploadProgress {
     }
 }
 
-/// Runs one upload on a thread of its own, which a stopping node does not wait for. It has the
+/// Runs one upload on a thread of its own, which an ended node does not wait for. It has the
 /// usual priority, because a busy node must not put off its evidence.
 async fn run_upload(
     audit_log: &Arc<AuditLog>,
@@ -104,7 +144,7 @@ async fn run_upload(
         let result = upload.run(&mut memory);
         (memory, result)
     });
-    let error = match audit_log.gateway.health.stopping.run_until_cancelled(running).await {
+    let error = match audit_log.ended.run_until_cancelled(running).await {
         Some(Ok(ended)) => return ended,
         Some(Err(error)) => ArchiveError::Store(format!("cannot run a thread: {error}")),
         None => ArchiveError::Stopped,
@@ -139,7 +179,7 @@ struct UploadRound {
 impl UploadRound {
     fn node(&self) -> Result<Arc<AuditLog>, ArchiveError> {
         let goes_on = |it: &Arc<AuditLog>| {
-            it.cluster.status().leads && !it.gateway.health.stopping.is_cancelled()
+            it.cluster.status().leads && !it.ended.is_cancelled() && !it.gateway.health.has_failed()
         };
         self.audit_log.upgrade().filter(goes_on).ok_or(ArchiveError::Stopped)
     }
@@ -237,8 +277,17 @@ impl UploadRound {
             writer.store(archive, keys, record)?;
         }
         if let Some(last) = writer.recorded_at() {
-            let mut signed = self.node()?.signed.subscribe();
-            let covered = async move { signed.wait_for(|size| *size > last).await.map(drop) };
+            let node = self.node()?;
+            let covered = async move {
+                let mut signed = node.signed.subscribe();
+                let waited = async move { signed.wait_for(|size| *size > last).await.map(drop) };
+                // A stopping node makes no more regular checkpoints.
+                if node.gateway.health.stopping.run_until_cancelled(waited).await.is_none() {
+                    checkpoint::make(&node).await;
+                }
+            };
+            let ended = self.node()?.ended.clone();
+            let covered = ended.run_until_cancelled_owned(covered);
             // If this takes too long, the next upload has the checkpoint.
             self.on_runtime(async { drop(tokio::time::timeout(SIGNED_WITHIN, covered).await) })?;
         }

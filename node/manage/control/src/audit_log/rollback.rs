@@ -56,7 +56,7 @@ pub async fn check_at_start(audit_log: &AuditLog) {
 
 /// The handle that changes the archive, if the committed log continues it. A loss locks all calls.
 pub(crate) async fn open_writer(audit_log: &AuditLog) -> Result<ArchiveWriter, ArchiveError> {
-    let compared = audit_log.gateway.health.stopping.run_until_cancelled(compare(audit_log));
+    let compared = audit_log.ended.run_until_cancelled(compare(audit_log));
     match compared.await.ok_or(ArchiveError::Stopped)?? {
         ArchiveComparison::Continues(writer) => {
             check_whole(audit_log)?;
