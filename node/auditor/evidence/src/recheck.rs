@@ -273,7 +273,7 @@ fn check(
     tell: TellEvent<'_>,
 ) -> Result<RecheckReport, RecheckError> {
     if !verification.is_sound() {
-        return Ok(RecheckReport { verification, totals: None });
+        return Ok(RecheckReport { verification, totals: None, excludes_locks: false });
     }
     let RecheckSurvey { history, resumed, sets, losses, records, unsigned, .. } =
         survey.finish()?;
@@ -308,7 +308,7 @@ fn check(
     }
     totals.add_unsigned(unsigned, dir::is_data_directory(export));
     let totals = Some(totals);
-    Ok(RecheckReport { verification, totals })
+    Ok(RecheckReport { verification, totals, excludes_locks: false })
 }
 
 fn progress(done: u64, records: u64, tell: &mut dyn FnMut(RecheckEvent<'_>)) {

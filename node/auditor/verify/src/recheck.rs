@@ -25,6 +25,9 @@ pub struct RecheckArgs {
     /// JSON file with the groups, claims, sets and decisions that your policy needs
     #[arg(long, value_name = "FILE")]
     facts: Option<PathBuf>,
+    /// Accept that an export of one grant or user has no locks or suspensions to check
+    #[arg(long, conflicts_with = "against")]
+    no_locks: bool,
     #[command(flatten)]
     paper: PaperArgs,
 }
@@ -80,7 +83,8 @@ pub fn run(
         Some(source) => recheck::recheck_backup(folder.path(), &options, &mut **source, &mut tell),
         None => recheck::recheck(folder.path(), &options, identities.as_ref(), &mut tell),
     };
-    let report = checked.map_err(failure_of)?;
+    let mut report = checked.map_err(failure_of)?;
+    report.excludes_locks = args.no_locks;
     let printed = printed.and_then(|()| match output {
         Output::Table => out::text(&report.to_string()),
         Output::Jsonl => out::json(&report.to_json()),

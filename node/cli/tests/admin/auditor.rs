@@ -112,6 +112,8 @@ fn a_partial_export_over_the_api_proves_its_end_and_names_no_other_user() {
     let rechecked = audit.both("recheck ann --identity key --trust n0/trust.policy", 4);
     assert_has(&rechecked, "1 confirmed");
     assert_has(&rechecked, "cannot show whether a call passed a lock");
+    let without = audit.both("recheck ann --identity key --trust n0/trust.policy --no-locks", 0);
+    assert_has(&without, "out of scope: other grants, locks");
     audit.export("nobody --user nobody", 6);
     let monitor = audit.fixture.user("max", "monitor").1;
     let addr = audit.fixture.nodes[0].address("admin");

@@ -319,6 +319,8 @@ pub struct RecheckReport {
     pub verification: Report,
     /// `None` if the verification failed.
     pub totals: Option<RecheckTotals>,
+    /// Whether the auditor accepts that a partial export has no locks or suspensions.
+    pub excludes_locks: bool,
 }
 
 impl RecheckReport {
@@ -362,10 +364,13 @@ impl RecheckReport {
         verdict.join(of_log);
         // Adding these records to the export would not help: nothing could prove that it has all.
         if self.verification.partial.is_some() {
-            verdict.unchecked(
-                "locks and suspensions, which a partial export does not have",
-                "ask for a whole export, which shows whether a call passed a lock or a suspension",
-            );
+            let locks = "locks and suspensions, which a partial export does not have";
+            if self.excludes_locks {
+                verdict.excluded(locks);
+            } else {
+                let advice = "ask for a whole export, or run `recheck` with `--no-locks`";
+                verdict.unchecked(locks, advice);
+            }
         }
         verdict
     }
@@ -481,7 +486,7 @@ impl fmt::Display for RecheckReport {
                     "{word}: no violation found, but nothing shows who signed the records"
                 )?;
             }
-            (0, 0) if log.partial.is_some() => writeln!(
+            (0, 0) if log.partial.is_some() && !self.excludes_locks => writeln!(
                 f,
                 "{word}: no violation found, but a partial export cannot show whether a call \
                  passed a lock or a suspension; ask for a whole export"
