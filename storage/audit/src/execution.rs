@@ -79,8 +79,6 @@ causes! {
 }
 
 impl OutcomeCause {
-    const RATE_LIMITED: Self = Self::Http(429);
-
     fn proves_not_run(self, status: &str) -> bool {
         match self {
             Self::AdmitTimeout
@@ -100,10 +98,9 @@ impl OutcomeCause {
             Self::Locked | Self::Redirected | Self::Shutdown => status == "not_sent",
             // The server refused the handshake that the call needed.
             Self::Http(_) if status == "not_sent" => true,
-            // The server turned the request away. A 403 may come from a tool that has partly run.
-            Self::Http(401 | 407) | Self::RATE_LIMITED | Self::SessionUnknown => {
-                status == "rpc_error"
-            }
+            // The server turned the request away. A 403 or 429 may come from a service that its
+            // tool has called, after the tool has partly run.
+            Self::Http(401 | 407) | Self::SessionUnknown => status == "rpc_error",
             Self::CallMaxTimeout
             | Self::CallTimeout
             | Self::ClientNotReading
@@ -171,12 +168,10 @@ impl Execution {
     }
 }
 
-/// Whether a call gets its approval back, and loses its marks. A 429 is not trusted that far,
-/// because a server may pass it on from a service that its tool has called.
+/// Whether a call gets its approval back, and loses its marks.
 #[must_use]
 pub fn frees_approval_and_marks(status: &str, cause: Option<&str>) -> bool {
     Execution::of(status, cause) == Execution::DidNotRun
-        && cause.and_then(OutcomeCause::parse) != Some(OutcomeCause::RATE_LIMITED)
 }
 
 #[cfg(test)]
@@ -201,6 +196,7 @@ mod tests {
             ("rpc_error", Some("session_unknown"), DidNotRun),
             ("rpc_error", Some("http_403"), MayHaveRun),
             ("rpc_error", Some("http_404"), MayHaveRun),
+            ("rpc_error", Some("http_429"), MayHaveRun),
             ("rpc_error", Some("http_0401"), MayHaveRun),
             ("rpc_error", Some("redirected"), MayHaveRun),
             ("cancelled", Some("locked"), MayHaveRun),
@@ -214,11 +210,5 @@ mod tests {
             assert_eq!(Execution::of(status, cause), expected, "{status} {cause:?}");
             assert_eq!(frees_approval_and_marks(status, cause), expected == DidNotRun);
         }
-    }
-
-    #[test]
-    fn a_rate_limited_call_frees_nothing() {
-        assert_eq!(Execution::of("rpc_error", Some("http_429")), DidNotRun);
-        assert!(!frees_approval_and_marks("rpc_error", Some("http_429")));
     }
 }

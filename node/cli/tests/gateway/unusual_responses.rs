@@ -226,7 +226,7 @@ async fn an_error_status_becomes_an_error_that_every_client_can_read() {
         ("502 Bad Gateway", kind, "<html>", 200, "responded with status 502 and no MCP message"),
         ("503 Busy", "", "", 200, "responded with status 503 and no MCP message"),
         ("404 Not Found", kind, "<html>", 404, "check the URL"),
-        ("429 Many", limited, "wait", 429, "is rate limiting requests (status 429); retry in 30 s"),
+        ("429 Many", limited, "wait", 200, "429) and asks to wait 30 s; the call may have run"),
         ("400 Bad Request", "", refusing, 400, "no"),
         ("500 Error", "", refusing, 500, "no"),
     ] {

@@ -478,6 +478,8 @@ fn upstream_error_reply(
     let id = asker.id.as_ref();
     let (code, text) = said;
     let shown = if asker.era == Era::Modern { trouble.shown_status() } else { None };
+    // A 429 invites HTTP clients to repeat the request, and this call may have run.
+    let shown = shown.filter(|shown| *shown != 429 || code != reply::UNANSWERED);
     let made = reply::error(shown.unwrap_or(status), id, code, text, None);
     let retry_after_s = trouble.retry_after_s();
     let made = reply::JsonReply { retry_after_s, ..made };

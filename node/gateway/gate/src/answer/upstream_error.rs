@@ -153,7 +153,13 @@ impl UpstreamFailure {
     /// The message for the client of a recorded call: what happened, and whether the call ran.
     pub(crate) fn of_call(&self) -> String {
         let execution = self.execution();
-        let advice = if execution == Execution::DidNotRun { "" } else { "; do not repeat it" };
+        let advice = if execution == Execution::DidNotRun {
+            ""
+        } else if matches!(self, Self::Failed { status: TOO_MANY, .. }) {
+            "; check its effect before you repeat it"
+        } else {
+            "; do not repeat it"
+        };
         format!("{self}; the call {}{advice}", execution.words())
     }
 }
@@ -177,7 +183,7 @@ impl fmt::Display for UpstreamFailure {
             Self::Failed { status: status @ TOO_MANY, retry_after_s } => {
                 write!(f, "is rate limiting requests (status {status})")?;
                 match retry_after_s {
-                    Some(seconds) => write!(f, "; retry in {seconds} s"),
+                    Some(seconds) => write!(f, " and asks to wait {seconds} s"),
                     None => Ok(()),
                 }
             }
