@@ -344,7 +344,9 @@ fn without_advice(row: &Row, mut answer: Value) -> Value {
     let advice = match row.refusal.as_str() {
         "Denied" if answer["result"].is_object() => {
             let meta = answer["result"].as_object_mut().unwrap().remove("_meta");
-            assert_eq!(meta, Some(crate::answers::stated("deny", "did_not_run")));
+            let is_input_round = row.case.starts_with("S10 an answer to input");
+            let execution = if is_input_round { "may_have_run" } else { "did_not_run" };
+            assert_eq!(meta, Some(crate::answers::stated("deny", execution)));
             answer["result"]["content"].as_array_mut().unwrap().pop().unwrap()["text"].take()
         }
         "MethodDenied" if answer["error"].is_object() => {

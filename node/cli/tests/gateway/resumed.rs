@@ -9,6 +9,7 @@ use tollbook::dev_gateway::DevGrant;
 use tollbook_kit::http::Message;
 use tollbook_kit::mock::{LAST_CHUNK, MockAction, MockUpstream, chunk, stream_head};
 
+use crate::answers::stated;
 use crate::client::{Client, RawRequest};
 use crate::fixture::{ALLOW, Gateway, until};
 
@@ -129,6 +130,21 @@ async fn a_client_that_comes_back_during_its_call_goes_on_with_it() {
     assert_eq!(broken.client.rest().await, all);
     let last = broken.gateway.records("outcome").pop().expect("an outcome");
     assert_eq!((&last["status"], &last["late"]), (&json!("ok"), &json!(true)));
+    broken.gateway.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_resumption_says_that_its_call_may_have_run() {
+    let broken = InterruptedCall::start(ONE_TOOL).await;
+    let rejection = b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n";
+    broken.rest.send(rejection.to_vec()).await.expect("it listens");
+    let mut get =
+        RawRequest::legacy(&broken.grant, Some(&broken.session), "").add("Last-Event-ID", "5");
+    get.line = get.line.replace("POST", "GET");
+    let response = broken.gateway.ask(&get).await;
+    let meta = response.json()["error"]["data"]["_meta"].clone();
+    assert_eq!(meta, stated("allow", "may_have_run"), "{}", response.text());
+    assert!(response.seen().contains("may have run"), "{}", response.text());
     broken.gateway.stop().await;
 }
 

@@ -20,11 +20,13 @@ use tollbook_mcp::{Era, Message, MessageHead, ToolCall, Wire, is_traceparent};
 use tollbook_state::command::{
     CallContext, CallId, ClaimedStage, Decision, Element, Handle, HookDetails, HookKey,
 };
+use tollbook_upstream::headers::LAST_EVENT_ID;
 use tollbook_upstream::stdio::SessionGuard;
 
 use crate::answer::receipt::ReceiptDraft;
 use crate::answer::refusal::{Refusal, RequesterInfo};
 use crate::answer::timing::CallTiming;
+use crate::own_requests::CONFIRMATION;
 use crate::readers::Readers;
 use crate::session_id::hello::ClientHello;
 use crate::session_id::{MergedCaller, Session};
@@ -48,11 +50,14 @@ pub(crate) enum CallKind {
 
 /// One message and the data from its headers. Only `read.rs` constructs it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about a request")]
 pub(crate) struct Call {
     id: CallId,
     content: CallContent,
     kind: CallKind,
     wire: Wire,
+    /// See [`RequesterInfo::continues_call`].
+    is_continuation: bool,
     /// Boxed, because each step of the pipeline copies the call.
     sender: Box<Sender>,
     /// What the client has said about itself earlier.
@@ -137,8 +142,15 @@ pub(crate) enum CallContent {
 impl Call {
     /// Wraps a parsed and validated message, and assigns its call ID.
     pub(crate) fn new(content: CallContent, kind: CallKind, wire: Wire, sender: Sender) -> Self {
+        let is_continuation = match &content {
+            CallContent::Message(message) => is_of_earlier_call(message),
+            CallContent::EndSession => false,
+            // The event may be of a call that this node does not remember.
+            CallContent::Listen { .. } => sender.headers.contains_key(LAST_EVENT_ID),
+        };
         Self {
             id: new_id(),
+            is_continuation,
             content,
             kind,
             wire,
@@ -204,10 +216,11 @@ impl Call {
 
     /// The data that is needed to respond to the call.
     pub(crate) fn asker(&self) -> RequesterInfo {
-        match self.message() {
+        let asker = match self.message() {
             Some(message) => asker(message, self.wire.era),
             None => RequesterInfo::UNREAD,
-        }
+        };
+        RequesterInfo { continues_call: self.is_continuation, ..asker }
     }
 
     /// The protocol era and version.
@@ -391,15 +404,27 @@ pub(crate) fn again(message: &Message) -> Handle {
     Handle::of(&format!("{method}\0{name}\0{arguments}"))
 }
 
-/// The data needed to respond to a message. The ID of a response is the server's, so it is left
-/// out.
+/// Whether the message is about a task, or has input that a server has asked for.
+fn is_of_earlier_call(message: &Message) -> bool {
+    if message.method().is_some_and(|method| method.starts_with("tasks/")) {
+        return true;
+    }
+    message.params().is_some_and(|params| match params.get("requestState") {
+        // The gateway asks its own question before the call is sent.
+        Some(state) => !state.as_str().is_some_and(|state| state.starts_with(CONFIRMATION)),
+        None => params.get("inputResponses").is_some(),
+    })
+}
+
+/// The data needed to respond to a message that is no valid call yet. The ID of a response is the
+/// server's, so it is left out.
 pub(crate) fn asker(message: &Message, era: Era) -> RequesterInfo {
     let id = match message.head() {
         MessageHead::Request { id, .. } => Some(id.clone()),
         MessageHead::Notification { .. } | MessageHead::Response { .. } => None,
     };
     let waits = id.is_some();
-    RequesterInfo { id, era, waits }
+    RequesterInfo { id, era, waits, continues_call: false }
 }
 
 /// UUIDv7: ordered by time, unique across nodes.

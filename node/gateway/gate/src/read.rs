@@ -347,7 +347,12 @@ pub(crate) fn bodiless(
 fn malformed(refused: tollbook_mcp::RejectedBody, era: Era) -> RejectedMessage {
     RejectedMessage {
         refusal: Refusal::Malformed(refused.malformed),
-        asker: Some(RequesterInfo { id: refused.id, era, waits: refused.waits }),
+        asker: Some(RequesterInfo {
+            id: refused.id,
+            era,
+            waits: refused.waits,
+            continues_call: false,
+        }),
     }
 }
 

@@ -86,11 +86,10 @@ async fn identify(
     inbound: &mut Inbound,
     answer: &mut ResponseSender,
 ) -> Result<(Grant, Share), Reply> {
-    let authenticated = authenticate(gateway, inbound, answer).await;
-    let grant = authenticated.map_err(|refusal| {
-        gateway.note_unauthenticated(inbound.from().or(inbound.source), &refusal);
-        refusal.reply(&RequesterInfo::UNREAD)
-    })?;
+    let grant = match authenticate(gateway, inbound, answer).await {
+        Ok(grant) => grant,
+        Err(refusal) => return Err(Box::pin(unidentified(gateway, inbound, refusal)).await),
+    };
     let capacity = &gateway.places.capacity;
     let user = grant.party;
     let share = capacity.count(user);
@@ -106,6 +105,17 @@ async fn identify(
     answer.pause = capacity.pause_before_rejection(user);
     let rejected = RejectedMessage::from(Refusal::Busy);
     Err(Box::pin(rejected.reply(gateway, &grant, inbound)).await)
+}
+
+/// The response to a request whose authentication has failed, or could not be completed.
+async fn unidentified(gateway: &Gateway, inbound: &mut Inbound, refusal: Refusal) -> Reply {
+    gateway.note_unauthenticated(inbound.from().or(inbound.source), &refusal);
+    let mut asker = RequesterInfo::UNREAD;
+    if refusal.needs_request_id() {
+        let deadlines = gateway.deadlines();
+        asker.continues_call = inbound.sender(&gateway.limits, &deadlines).await.continues_call;
+    }
+    refusal.reply(&asker)
 }
 
 /// Finds the request's grant, uses up its proof of possession, and begins its receipt.

@@ -314,15 +314,21 @@ pub(crate) async fn pass_on(
     gateway: &Arc<Gateway>,
     grant: &Grant,
     owner: u32,
-    inbound: Inbound,
+    mut inbound: Inbound,
     read: Option<&Call>,
     mut answer: ResponseSender,
 ) {
     let is_stream = inbound.method == Method::GET;
+    let continues_call = (is_stream && inbound.headers.contains_key(LAST_EVENT_ID))
+        || read.is_some_and(|call| call.asker().continues_call);
     let mut asker = RequesterInfo::UNREAD;
     let passed = async {
         let place = Arc::clone(&gateway.places.passed_on).try_acquire_owned();
-        let _place = place.map_err(|_none_free| Refusal::Busy)?;
+        let Ok(_place) = place else {
+            let deadlines = gateway.deadlines();
+            asker.continues_call = inbound.sender(&gateway.limits, &deadlines).await.continues_call;
+            return Err(Refusal::Busy);
+        };
         let request = whole(gateway, grant, inbound, read, &mut asker).await?;
         let response = send_to_node(gateway, owner, request).await?;
         give(gateway, response, &mut answer).await
@@ -337,6 +343,7 @@ pub(crate) async fn pass_on(
     };
     let reply = passed.unwrap_or_else(|refusal| {
         gateway.metrics.refused(&refusal);
+        asker.continues_call |= continues_call;
         answer.shape(refusal.reply(&asker))
     });
     drop(tokio::time::timeout(gateway.deadlines().body, answer.finish(reply)).await);
@@ -371,7 +378,10 @@ async fn whole(
     };
     asker.era = inbound.era();
     match inspect(&body) {
-        ServerMessage::Request { id, .. } => asker.id = Some(id),
+        ServerMessage::Request { id, method } => {
+            asker.id = Some(id);
+            asker.continues_call = method.starts_with("tasks/");
+        }
         ServerMessage::Notification { .. } | ServerMessage::Response(_) => asker.waits = false,
         ServerMessage::Invalid(_) => {}
     }

@@ -71,17 +71,47 @@ impl CallFate {
     /// Adds the statement to a response that the gateway has made. `None` if that is no JSON-RPC
     /// response, or an error whose `data` is no object.
     pub fn added_to(self, response: &[u8]) -> Option<Vec<u8>> {
-        let [decision, execution] = self.words();
-        let statement = format!(r#"{{"decision":"{decision}","execution":"{execution}"}}"#);
-        let envelope = fields(str::from_utf8(response).ok()?)?;
-        let Some(error) = envelope.get("error") else {
-            return with_meta(response, KEY, &statement);
-        };
-        let error = fields(error)?;
-        let data = fields(error.get("data").unwrap_or("{}"))?;
-        let data = data.with("_meta", &format!(r#"{{"{KEY}":{statement}}}"#));
-        Some(envelope.with("error", &error.with("data", &data)).into_bytes())
+        with_statement(response, self.words())
     }
+
+    /// Like [`Self::added_to`], for a request that continues an earlier call. That call may have
+    /// run, whatever became of the request.
+    pub fn added_to_continuation(self, response: &[u8]) -> Option<Vec<u8>> {
+        let [decision, _] = self.words();
+        let [_, execution] = Self::MayHaveRun.words();
+        match self {
+            Self::MayHaveRun | Self::Ran => self.added_to(response),
+            Self::Denied | Self::Pending => with_statement(response, [decision, execution]),
+            // These messages say that nothing was sent, which a model would apply to the call.
+            Self::Undecided | Self::NotSent => {
+                let noted = with_continuation_note(response);
+                let noted = noted.as_deref().map_or(response, str::as_bytes);
+                with_statement(noted, [decision, execution])
+            }
+        }
+    }
+}
+
+fn with_statement(response: &[u8], words: [&str; 2]) -> Option<Vec<u8>> {
+    let [decision, execution] = words;
+    let statement = format!(r#"{{"decision":"{decision}","execution":"{execution}"}}"#);
+    let envelope = fields(str::from_utf8(response).ok()?)?;
+    let Some(error) = envelope.get("error") else {
+        return with_meta(response, KEY, &statement);
+    };
+    let error = fields(error)?;
+    let data = fields(error.get("data").unwrap_or("{}"))?;
+    let data = data.with("_meta", &format!(r#"{{"{KEY}":{statement}}}"#));
+    Some(envelope.with("error", &error.with("data", &data)).into_bytes())
+}
+
+/// `None` if the response is no error.
+fn with_continuation_note(response: &[u8]) -> Option<String> {
+    let envelope = fields(str::from_utf8(response).ok()?)?;
+    let error = fields(envelope.get("error")?)?;
+    let open = error.get("message")?.strip_suffix('"')?;
+    let message = format!("{open}; the call that this request continues may have run\"");
+    Some(envelope.with("error", &error.with("message", &message)))
 }
 
 /// A server's message without the gateway's key and error codes. `None` if it has neither.

@@ -15,6 +15,8 @@ use crate::limits::MessageLimits;
 const KEY_BYTES: usize = 64;
 /// The start of a notification's method in JSON, including the opening quote.
 const NOTIFICATION: &[u8] = b"\"notifications/";
+/// The keys in `params` that refer to an earlier call.
+const OF_EARLIER_CALL: [&[u8]; 3] = [b"inputResponses", b"requestState", b"taskId"];
 
 /// Scans a body incrementally for its request id, in bounded memory.
 #[derive(Debug)]
@@ -26,6 +28,9 @@ pub struct RequestIdScanner {
     id: Vec<u8>,
     /// The first bytes of the method.
     method: Vec<u8>,
+    /// The first bytes of the latest string directly within a field's value, such as a key.
+    inner: Vec<u8>,
+    continues_call: bool,
     has_method: bool,
     is_answer: bool,
 }
@@ -67,6 +72,8 @@ impl Default for RequestIdScanner {
             key: Vec::new(),
             id: Vec::new(),
             method: Vec::new(),
+            inner: Vec::new(),
+            continues_call: false,
             has_method: false,
             is_answer: false,
         }
@@ -93,11 +100,21 @@ impl RequestIdScanner {
     /// Skips the bytes that leave the state as it is. Most of a body is plain text in its `params`.
     fn next_that_matters(&self, bytes: &mut impl Iterator<Item = u8>) -> Option<u8> {
         let is_in_nested_text = matches!(self.at, At::Text { depth: 1.., escaped: false });
-        if is_in_nested_text && self.character.1 == 0 {
+        if is_in_nested_text && !self.keeps_inner() && self.character.1 == 0 {
             return bytes.find(|byte| !byte.is_ascii() || matches!(byte, b'"' | b'\\'));
         }
         let byte = bytes.next()?;
         (self.at != At::Lost).then_some(byte)
+    }
+
+    /// Whether the next byte belongs in `inner`.
+    fn keeps_inner(&self) -> bool {
+        matches!(self.at, At::Text { depth: 1, .. }) && self.inner.len() < KEY_BYTES
+    }
+
+    /// Whether the request is an input round of an earlier call, or is about a call's task.
+    pub fn continues_call(&self) -> bool {
+        self.continues_call
     }
 
     /// The request's id, if the whole body has been scanned and the id is unambiguous. `None` for a
@@ -167,7 +184,14 @@ impl RequestIdScanner {
             }
             (At::Plain | At::Next, b',') => At::Key,
             (At::First | At::Plain | At::Next, b'}') => At::After,
-            (At::Nested(depth), b'"') => At::Text { depth, escaped: false },
+            (At::Nested(depth), b'"') => {
+                self.inner.clear();
+                At::Text { depth, escaped: false }
+            }
+            (At::Nested(1), b':') if self.key == b"params" => {
+                self.continues_call |= OF_EARLIER_CALL.contains(&self.inner.as_slice());
+                At::Nested(1)
+            }
             (At::Nested(depth), b'{' | b'[') => At::Nested(depth.saturating_add(1)),
             (At::Nested(1), b'}' | b']') => At::Next,
             (At::Nested(depth), b'}' | b']') => At::Nested(depth.saturating_sub(1)),
@@ -192,6 +216,8 @@ impl RequestIdScanner {
     fn text(&mut self, byte: u8, depth: u32, escaped: bool) -> At {
         if depth == 0 {
             self.keep(byte);
+        } else if byte != b'"' && self.keeps_inner() {
+            self.inner.push(byte);
         }
         match byte {
             b'"' if !escaped && depth == 0 => At::Next,
@@ -292,6 +318,20 @@ mod tests {
             (r#"{"id":1}"#, true),
         ] {
             assert_eq!(RequestIdScanner::of(body.as_bytes()).waits(), waits, "{body}");
+        }
+    }
+
+    #[test]
+    fn only_a_key_of_params_shows_that_a_request_continues_a_call() {
+        for (params, continues) in [
+            (r#"{"name":"a","requestState":"s"}"#, true),
+            (r#"{"arguments":{"b":"c"},"inputResponses" : {}}"#, true),
+            (r#"{"taskId":"t"}"#, true),
+            (r#"{"name":"taskId","arguments":{"taskId":"t"}}"#, false),
+        ] {
+            let body = format!(r#"{{"id":1,"method":"a","params":{params}}}"#);
+            assert_eq!(RequestIdScanner::of(body.as_bytes()).continues_call(), continues, "{body}");
+            assert_eq!(found(&body).as_deref(), Some("1"));
         }
     }
 

@@ -7,9 +7,19 @@ use super::refusal::Refusal;
 use super::upstream_error::UpstreamFailure;
 
 impl Refusal {
+    /// This rejection's response with the gateway's statement. `None` if it gets none.
+    pub(super) fn with_fate(&self, response: &[u8], continues_call: bool) -> Option<Vec<u8>> {
+        if !continues_call {
+            return self.fate()?.added_to(response);
+        }
+        let is_broken = matches!(self, Self::UpstreamBroken(_));
+        let fate = if is_broken { CallFate::NotSent } else { self.fate()? };
+        fate.added_to_continuation(response)
+    }
+
     /// `None` for a request that is no valid call, and for a hidden tool, which must look like one
     /// that does not exist.
-    pub(super) fn fate(&self) -> Option<CallFate> {
+    fn fate(&self) -> Option<CallFate> {
         let of_failure = |failure: &UpstreamFailure| match failure.execution() {
             Execution::DidNotRun => CallFate::NotSent,
             Execution::MayHaveRun => CallFate::MayHaveRun,

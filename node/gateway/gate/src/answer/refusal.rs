@@ -163,11 +163,14 @@ pub(crate) struct RequesterInfo {
     pub(crate) era: Era,
     /// Whether the client expects a response. False for a notification or a response.
     pub(crate) waits: bool,
+    /// Whether the request resumes a stream, is an input round, or is about a task.
+    pub(crate) continues_call: bool,
 }
 
 impl RequesterInfo {
     /// For a request of which nothing could be parsed.
-    pub(crate) const UNREAD: Self = Self { id: None, era: Era::Legacy, waits: true };
+    pub(crate) const UNREAD: Self =
+        Self { id: None, era: Era::Legacy, waits: true, continues_call: false };
 }
 
 impl Refusal {
@@ -181,7 +184,7 @@ impl Refusal {
     /// The response that the client receives.
     pub(crate) fn reply(&self, asker: &RequesterInfo) -> Reply {
         let mut reply = self.shown(asker);
-        if let Some(stated) = self.fate().and_then(|fate| fate.added_to(&reply.body)) {
+        if let Some(stated) = self.with_fate(&reply.body, asker.continues_call) {
             reply = reply.body(stated);
         }
         let is_told = TOLD_IN_THE_MESSAGE.contains(&reply.status.as_u16());
@@ -455,7 +458,9 @@ fn unanswered(asker: &RequesterInfo, trouble: &UpstreamFailure) -> Reply {
     };
     // Without an ID, the client does not read the JSON-RPC error, so use the status.
     let status = if asker.id.is_some() { 200 } else { 504 };
-    upstream_error_reply(asker, trouble, status, (code, &trouble.of_call()))
+    let has_run_before = asker.continues_call && code == reply::UPSTREAM;
+    let text = if has_run_before { trouble.to_string() } else { trouble.of_call() };
+    upstream_error_reply(asker, trouble, status, (code, &text))
 }
 
 /// The error response for a request whose credential the server has rejected.

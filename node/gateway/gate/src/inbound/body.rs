@@ -10,6 +10,7 @@ use hyper::body::{Body as _, Incoming};
 
 use tollbook_base::timeout::timeout;
 use tollbook_mcp::{Era, RequestIdScanner};
+use tollbook_upstream::headers::LAST_EVENT_ID;
 
 use super::names_modern;
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -29,6 +30,7 @@ pub(super) struct RequestBody {
     incoming: Incoming,
     declared: Option<usize>,
     era: Era,
+    resumes_stream: bool,
     /// Searches a discarded body for the request ID. `None` if a part of the body was consumed
     /// elsewhere, because the rest alone could be mistaken for a different message.
     glimpse: Option<RequestIdScanner>,
@@ -41,8 +43,10 @@ impl RequestBody {
         let declared = headers.get(CONTENT_LENGTH);
         let declared = declared.and_then(|length| length.to_str().ok());
         let is_modern = names_modern(headers);
+        let resumes_stream = incoming.is_end_stream() && headers.contains_key(LAST_EVENT_ID);
         Self {
             incoming,
+            resumes_stream,
             declared: declared.and_then(|text| text.parse().ok()),
             era: if is_modern { Era::Modern } else { Era::Legacy },
             glimpse: Some(RequestIdScanner::default()),
@@ -104,7 +108,8 @@ impl RequestBody {
             }
             _ => RequestIdScanner::default(),
         };
-        RequesterInfo { id: glimpse.id(), era: self.era, waits: glimpse.waits() }
+        let continues_call = self.resumes_stream || glimpse.continues_call();
+        RequesterInfo { id: glimpse.id(), era: self.era, waits: glimpse.waits(), continues_call }
     }
 
     /// The response that rejects a request whose message was not parsed.
