@@ -121,6 +121,26 @@ fn a_label_applies_to_mcp_calls_before_any_result_is_reported() {
 }
 
 #[test]
+fn a_result_that_is_too_large_or_too_deep_still_counts_towards_its_labels() {
+    let seen = json!({"path": "seen.web", "op": "gt", "value": 300});
+    let rules = json!({
+        "fetch": {"labels": ["web"]},
+        "write": {"deny_if": [{"conditions": [seen], "ask": "1h"}]},
+    });
+    let large = format!("\"{}\"", "a".repeat(17 << 20));
+    for result in [large, "[".repeat(200) + &"]".repeat(200)] {
+        let (_fixture, agent) = with_hooks(1, &rules);
+        assert_eq!(hook(&agent, &json!({"tool_name": "WebSearch"})), "pass");
+        assert_eq!(hook(&agent, &json!({"tool_use_id": "2"})), "pass");
+        let report = message(&json!({
+            "hook_event_name": "PostToolUse", "tool_name": "WebSearch", "tool_response": "RESULT",
+        }));
+        assert_eq!(reason_in(&agent.send("POST", &report.replace("\"RESULT\"", &result))), "pass");
+        assert_has(&hook(&agent, &json!({"tool_use_id": "3"})), "[APPROVAL NEEDED]");
+    }
+}
+
+#[test]
 fn one_approval_covers_one_call_although_the_client_asks_twice() {
     let (fixture, agent) = with_hooks(1, &json!({"write": always_asks()}));
     let (request, approver) =

@@ -18,7 +18,7 @@ use uuid::Uuid;
 mod body;
 
 use tollbook_base::clock::Moment;
-use tollbook_hooks::HookClient;
+use tollbook_hooks::{HookClient, ReportOutline};
 use tollbook_mcp::versions::names_modern_era;
 use tollbook_mcp::{Era, HeaderFault};
 use tollbook_state::command::{ServerId, UsedProof};
@@ -286,6 +286,11 @@ impl Inbound {
             receipt.request_sha256.get_or_init(|| sha256_hex(&body));
         }
         Ok(body)
+    }
+
+    /// Outlines a hook's message that [`Self::take_body`] has rejected.
+    pub(crate) async fn outline(&mut self, time: Duration) -> ReportOutline {
+        self.body.outline(time).await
     }
 
     /// Finds the request's ID and era, to reject a request whose message was not parsed.

@@ -22,6 +22,9 @@ const EVENT_FIELD: &str = "hook_event_name";
 const WORKSPACE_FIELD: &str = "workspace_cwd";
 /// The roots of the repository's worktrees, which `tollbook hook` adds.
 const WORKTREES_FIELD: &str = "git_worktrees";
+/// The fields in which clients report a tool's response or error.
+pub(crate) const RESULT_FIELDS: [&str; 5] =
+    ["tool_response", "tool_result", "tool_output", "error", "error_message"];
 
 /// Wide enough for a tool's result. The gateway applies its own limits to a call's arguments.
 const LIMITS: ProfileLimits = ProfileLimits {
@@ -316,8 +319,7 @@ impl HookEvent {
     /// `null` if the message has neither.
     pub fn result(&self) -> &str {
         let root = self.message.root();
-        let fields = ["tool_response", "tool_result", "tool_output", "error", "error_message"];
-        fields.into_iter().find_map(|key| root.get(key)).map_or("null", Value::raw)
+        RESULT_FIELDS.into_iter().find_map(|key| root.get(key)).map_or("null", Value::raw)
     }
 
     /// The message, with the operating system, the session's directory and the repository's

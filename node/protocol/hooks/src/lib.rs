@@ -6,6 +6,7 @@
 mod client;
 mod event;
 mod headers;
+mod outline;
 mod patch;
 mod paths;
 mod platform;
@@ -18,6 +19,7 @@ pub use self::event::{HookError, HookEvent, HookPhase, HookStatus};
 pub use self::headers::{
     HookHandling, MANAGED_SERVER_HEADER, RolloutStage, STAGE_HEADER, UNREPORTED_HEADER,
 };
+pub use self::outline::ReportOutline;
 
 /// Every name that [`HookEvent::tool`] returns.
 pub const TOOLS: [&str; 8] =

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use tollbook_hooks::HookClient::{self, ClaudeCode, Codex, Cursor, GeminiCli};
-use tollbook_hooks::{HookEvent, HookPhase, HookStatus, TOOLS};
+use tollbook_hooks::{HookEvent, HookPhase, HookStatus, ReportOutline, TOOLS};
 
 /// A call of `Bash` in `/w/app`, with some fields replaced.
 fn event(client: HookClient, fields: &Value) -> HookEvent {
@@ -313,5 +313,26 @@ fn a_patch_that_codex_does_not_report_again_is_a_write_too() {
         let mut event = call(Codex, "Bash", &json!({"command": command}));
         let found = event.turn_into_write().then(|| seen(&event));
         assert_eq!(found, wanted.map(|path| ("write", json!([path]))), "{command}");
+    }
+}
+
+#[test]
+fn an_outline_has_the_tool_and_the_size_of_a_result_but_never_a_call() {
+    let result = json!({"stdout": "a\"},\\".repeat(50_000), "more": [{"error": 1}]});
+    for (name, command, expected) in [
+        ("PostToolUse", "a".repeat(100_000), Some("shell")),
+        ("PostToolUse", "\u{1}".repeat(100_000), Some("shell")),
+        ("PreToolUse", "ls".to_owned(), None),
+    ] {
+        let message = json!({
+            "hook_event_name": name, "cwd": "/w/app", "tool_name": "Bash",
+            "tool_input": {"command": command}, "tool_response": result, "tool_use_id": "1",
+        });
+        let mut outline = ReportOutline::default();
+        for piece in message.to_string().as_bytes().chunks(7) {
+            outline.push(piece);
+        }
+        let found = outline.report(ClaudeCode).map(|(report, bytes)| (report.tool(), bytes));
+        assert_eq!(found, expected.map(|tool| (tool, result.to_string().len() as u64)));
     }
 }

@@ -9,6 +9,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 
 use tollbook_base::timeout::timeout;
+use tollbook_hooks::ReportOutline;
 use tollbook_mcp::{Era, RequestIdScanner};
 use tollbook_upstream::headers::LAST_EVENT_ID;
 
@@ -34,6 +35,8 @@ pub(super) struct RequestBody {
     /// Searches a discarded body for the request ID. `None` if a part of the body was consumed
     /// elsewhere, because the rest alone could be mistaken for a different message.
     glimpse: Option<RequestIdScanner>,
+    /// What had arrived of a body when it was rejected for its size or for lack of memory.
+    begun: Vec<Bytes>,
     /// Held until the request ends.
     memory: Option<BodyMemory>,
 }
@@ -50,6 +53,7 @@ impl RequestBody {
             declared: declared.and_then(|text| text.parse().ok()),
             era: if is_modern { Era::Modern } else { Era::Legacy },
             glimpse: Some(RequestIdScanner::default()),
+            begun: Vec::new(),
             memory: None,
         }
     }
@@ -82,6 +86,7 @@ impl RequestBody {
                 let too_large = (bytes > bytes_max).then_some(bytes_max);
                 if too_large.is_some() || !memory.grow_to(bytes) {
                     self.glimpse = glimpse.map(|glimpse| glimpse.after(&body).after(&data));
+                    self.begun = vec![body.split().freeze(), data];
                     return Err(
                         too_large.map_or(Refusal::Busy, |limit| Refusal::BodyTooLarge { limit })
                     );
@@ -94,9 +99,29 @@ impl RequestBody {
         Ok(body.freeze())
     }
 
+    /// Outlines a hook's message that [`Self::take`] has rejected, as far as it arrives in `time`.
+    pub(super) async fn outline(&mut self, time: Duration) -> ReportOutline {
+        let mut outline = ReportOutline::default();
+        for piece in std::mem::take(&mut self.begun) {
+            outline.push(&piece);
+        }
+        let read = async {
+            while let Ok(Some(Ok(frame))) = timeout(BODY_STALLED_AFTER, self.incoming.frame()).await
+            {
+                if let Ok(data) = frame.into_data() {
+                    outline.push(&data);
+                }
+            }
+        };
+        // An incomplete outline is no report.
+        drop(timeout(time, read).await);
+        outline
+    }
+
     /// Finds the request's ID and era, to reject a request whose message was not parsed. Reads and
     /// discards the rest of the body. If that exceeds the size or time limit, there is no ID.
     pub(super) async fn sender(&mut self, limits: &Limits, deadlines: &Deadlines) -> RequesterInfo {
+        self.begun.clear();
         let bytes_max = limits.body_bytes.saturating_mul(DROPPED);
         let is_endless = usize::try_from(self.incoming.size_hint().lower())
             .map_or(true, |declared| declared > bytes_max);

@@ -9,11 +9,13 @@ use serde_json::json;
 
 use tollbook_audit::commitment::commit;
 use tollbook_hooks::{
-    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL, RolloutStage,
-    STAGE_HEADER, UNREPORTED_HEADER,
+    HookClient, HookEvent, HookPhase, HookStatus, MANAGED_SERVER_HEADER, POWERSHELL, ReportOutline,
+    RolloutStage, STAGE_HEADER, UNREPORTED_HEADER,
 };
 use tollbook_policy::PolicyStack;
-use tollbook_state::command::{ClaimedStage, HookFact, HookFactKind, HookKey, SetHolder, Status};
+use tollbook_state::command::{
+    ClaimedStage, HookFact, HookFactKind, HookKey, Label, Labels, SetHolder, Status,
+};
 
 use crate::answer::hook::{self, pass};
 use crate::answer::refusal::{Refusal, RequesterInfo};
@@ -32,6 +34,8 @@ struct HookRequest<'a> {
     inbound: &'a Inbound,
     client: HookClient,
     event: HookEvent,
+    /// The size of a result that was rejected, and is not in `event`.
+    rejected_bytes: Option<u64>,
 }
 
 pub(super) async fn handle(
@@ -42,15 +46,7 @@ pub(super) async fn handle(
     mut answer: ResponseSender,
 ) {
     let handled = async {
-        // Arguments get their own limit when the call is read.
-        let memory = gateway.places.capacity.hook_memory(grant.party);
-
-        let body = inbound
-            .take_body(gateway.limits.hook_bytes(), memory, gateway.deadlines().body)
-            .await?;
-        let mut event = HookEvent::parse(client, &body)
-            .map_err(|error| Refusal::HookMalformed(error.to_string()))?;
-        drop(body);
+        let (mut event, rejected_bytes) = read_event(gateway, grant, client, &mut inbound).await?;
         if event.tool() == POWERSHELL || event.is_shell_patch() {
             let policy = gateway.caches.policies.active_policy(grant).await.ok().flatten();
             let policy = policy.as_ref();
@@ -61,7 +57,8 @@ pub(super) async fn handle(
                 event.without_powershell();
             }
         }
-        let mut request = HookRequest { gateway, grant, inbound: &inbound, client, event };
+        let mut request =
+            HookRequest { gateway, grant, inbound: &inbound, client, event, rejected_bytes };
         let mut result = request.handle(&mut answer).await;
         if request.event.phase == HookPhase::Before
             && let Ok(first) = &result
@@ -86,6 +83,36 @@ pub(super) async fn handle(
         refusal.reply(&RequesterInfo::UNREAD)
     });
     answer.finish(reply).await;
+}
+
+/// Reads the message. Of a report that must be rejected, returns the outline and the result's size.
+async fn read_event(
+    gateway: &Gateway,
+    grant: &Grant,
+    client: HookClient,
+    inbound: &mut Inbound,
+) -> Result<(HookEvent, Option<u64>), Refusal> {
+    // Arguments get their own limit when the call is read.
+    let memory = gateway.places.capacity.hook_memory(grant.party);
+    let time = gateway.deadlines().body;
+    let (refusal, outline) =
+        match inbound.take_body(gateway.limits.hook_bytes(), memory, time).await {
+            Ok(body) => match HookEvent::parse(client, &body) {
+                Ok(event) => return Ok((event, None)),
+                Err(error) => {
+                    let mut outline = ReportOutline::default();
+                    outline.push(&body);
+                    (Refusal::HookMalformed(error.to_string()), outline)
+                }
+            },
+            Err(Refusal::BodyLate) => return Err(Refusal::BodyLate),
+            Err(refusal) => (refusal, inbound.outline(time).await),
+        };
+    let Some((event, bytes)) = outline.report(client) else {
+        return Err(refusal);
+    };
+    gateway.note_refusal(grant, &refusal);
+    Ok((event, Some(bytes)))
 }
 
 /// Lets the client run an admitted call.
@@ -118,11 +145,17 @@ impl HookRequest<'_> {
             self.event.list_spellings_of(listed.collect());
         }
         let Self { gateway, grant, event, .. } = &*self;
-        gateway.health.check_writable()?;
         let managed = self.header(MANAGED_SERVER_HEADER);
         let is_skipped = managed.is_some_and(|server| event.is_managed_mcp(server));
         let key =
             HookKey::new(HookFactKind::Call, SetHolder::Grant(grant.id), &event.pairing_key());
+        // Like any outcome, that of an admitted call is recorded while new calls are rejected.
+        let ends_call = event.phase != HookPhase::Before
+            && self.rejected_bytes.is_none()
+            && gateway.replica.read(|state| state.unreported_call(&key).is_some());
+        if !ends_call {
+            gateway.health.check_writable()?;
+        }
         match event.phase {
             HookPhase::Before if is_skipped => self.announce_conversation().await?,
             HookPhase::After(_) if is_skipped => {}
@@ -148,7 +181,18 @@ impl HookRequest<'_> {
                     HookStatus::Cancelled => Status::Cancelled,
                 };
                 let policy = gateway.caches.policies.active_policy(grant).await?;
-
+                if let Some(bytes) = self.rejected_bytes {
+                    // The status may have been in the result, so the outcome stays unreported.
+                    let mut labels = Labels::new();
+                    if let Some(policy) = &policy {
+                        labels
+                            .extend(policy.inspection(Some(event.tool())).labels().map(Label::new));
+                    }
+                    if !labels.is_empty() {
+                        gateway.ledger.record_seen(grant, labels, bytes).await?;
+                    }
+                    return Ok(pass());
+                }
                 gateway
                     .ledger
                     .record_reported(
