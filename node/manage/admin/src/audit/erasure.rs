@@ -189,7 +189,7 @@ pub(crate) fn capture_warning(
         |(grant, day): &(GrantId, u32)| *day == day_of(now) && !state.grants.is_revoked(grant);
     keys.iter().any(is_in_use).then(|| {
         "without today's key, an active grant's calls have no commitments and are not captured \
-         until 00:00 UTC"
+         until 00:00 UTC; to resume capture sooner, replace the grant with a new one"
             .to_owned()
     })
 }
