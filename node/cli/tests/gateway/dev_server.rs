@@ -8,7 +8,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use tollbook_kit::{
-    Process, assert_has, assert_refused, code, output_of, repository, stderr, stdout, tollbook,
+    Process, assert_has, assert_refused, binary, code, output_of, repository, stderr, stdout,
+    tollbook,
 };
 
 /// A user's directory, with a server's script and a folder for its notes.
@@ -177,6 +178,25 @@ fn a_start_that_cannot_work_ends_with_its_cause() {
         assert_ne!(code(&output), 0, "{line}");
         assert_has(&stderr(&output), cause);
     }
+}
+
+/// A process inside a sandbox cannot mount, so nesting simulates a system that forbids namespaces.
+#[test]
+fn without_namespaces_the_network_is_not_opened_unasked() {
+    let desk = Desk::new();
+    let outer = TempDir::new().unwrap();
+    let private = outer.path().canonicalize().unwrap();
+    fs::create_dir(private.join("own")).unwrap();
+    let line = format!(
+        "confine --memory=4000000000 --own={private}/own --private={private} --write={work} \
+         --directory={work} -- {binary} dev --dir gateway -- true",
+        private = private.display(),
+        work = desk.0.path().display(),
+        binary = binary().display(),
+    );
+    let refused = desk.run(&line);
+    assert_ne!(code(&refused), 0);
+    assert_has(&stderr(&refused), "or pass `--network any`");
 }
 
 #[test]

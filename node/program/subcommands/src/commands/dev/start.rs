@@ -9,7 +9,6 @@ use http::Method;
 
 use tollbook_api::{
     Disconnected, Policy, PolicyApplied, Server, ServerNew, ServerRecommendation, StdioOptions,
-    StdioSandbox,
 };
 use tollbook_base::clock::Clock;
 use tollbook_oauth::connector::ConnectOptions;
@@ -91,7 +90,7 @@ impl ServerStart<'_> {
 
     fn register(&self, former: Option<&Server>) -> Result<Server, Failure> {
         let name = self.name();
-        let request = self.request(former);
+        let request = self.request(former)?;
         note(&match &request.stdio {
             Some(_) => format!("starting `{name}` in the sandbox"),
             None => format!("connecting to `{name}`"),
@@ -132,13 +131,13 @@ impl ServerStart<'_> {
     }
 
     /// The flags of this start decide the sandbox, but their absence lifts no earlier limit.
-    fn request(&self, former: Option<&Server>) -> ServerNew {
+    fn request(&self, former: Option<&Server>) -> Result<ServerNew, Failure> {
         let mut server = self.given.request.clone();
         let Some(sandbox) = &mut server.sandbox else {
-            return server;
+            return Ok(server);
         };
         if sandbox.network.is_some() || sandbox.observe {
-            return server;
+            return Ok(server);
         }
         let limit = former.map(|former| &former.sandbox);
         if let Some(limit) = limit.filter(|it| it.host_limit().is_some() && !it.observe) {
@@ -148,11 +147,13 @@ impl ServerStart<'_> {
             }
             note("It keeps the hosts of its last start. `--network` or `--dir` replaces them.");
         } else if !can_limit_network(self.dir) {
-            warn("this system forbids namespaces, so the server can reach the whole network");
-            sandbox.network = Some(StdioSandbox::any());
-            sandbox.private_networks.clear();
+            let text = "cannot limit the server's network, because this system forbids namespaces; \
+                        allow them with a profile from `share/doc/tollbook/examples`, or pass \
+                        `--network any` to let the server reach every host and this machine's \
+                        services";
+            return Err(CommandFailure::new("TB-DEV", Exit::Failed, text.to_owned()).into());
         }
-        server
+        Ok(server)
     }
 
     fn unusable(&self, server: &Server, why: &str) -> Failure {
