@@ -220,6 +220,23 @@ fn a_package_is_installed_once_without_personal_credentials_and_cannot_be_change
 }
 
 #[test]
+fn a_server_changes_modes_and_times_only_where_it_may_write() {
+    let site = Site::with("", &[("open/a", ""), ("closed/a", ""), ("work/a", "")]);
+    site.add("files", "--read=@/open --write=@/work");
+    let shell = site.shell("files", "ann");
+    for (name, wanted, mode) in
+        [("open/a", "failed", 0o700), ("closed/a", "failed", 0o700), ("work/a", "", 0o644)]
+    {
+        let path = site.path(name);
+        for command in ["chmod 644", "touch -c"] {
+            assert_eq!(shell.run(&format!("{command} {}", path.display())), wanted, "{name}");
+        }
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, mode, "{name}");
+    }
+    assert_eq!(shell.run("touch ~/a $TMPDIR/a && chmod 600 ~/a $TMPDIR/a"), "");
+}
+
+#[test]
 fn a_failed_installation_is_explained() {
     let site = Site::with("", &[("bin/npm", "#!/bin/sh\necho no such package >&2; exit 1")]);
     let added = site.must("server add tool --stdio --home-per-user -- @/bin/npx -y tool@1.0.0");

@@ -301,6 +301,10 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<ScratchSpa
             data.hide_except(package.iter().chain([&spec.own]))?;
             package.iter().try_for_each(|it| mounts::make_read_only(it))?;
             scratch = ScratchSpace::mount(spec);
+            if let Some(network) = &spec.network {
+                network::isolate(network, &spec.private).map_err(SandboxError::Network)?;
+            }
+            mounts::make_rest_read_only(&writes, &scratch.writes)?;
         }
         Err(error) if spec.network.is_some() => return Err(SandboxError::Network(error)),
         Err(error) if spec.task == SandboxTask::CheckHiding => {
@@ -312,9 +316,6 @@ fn restrict(spec: &SandboxSpec, command: &SandboxedCommand) -> Result<ScratchSpa
             }
             visible.extend(secrets.into_iter().chain([spec.private.clone()]));
         }
-    }
-    if let Some(network) = &spec.network {
-        network::isolate(network, &spec.private).map_err(SandboxError::Network)?;
     }
     writes.append(&mut scratch.writes);
     let access = FileAccess { reads, package, writes, denied: visible };

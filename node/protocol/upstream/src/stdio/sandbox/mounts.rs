@@ -1,16 +1,18 @@
 //! Hides the node's data directory and secret files behind mounts in a private namespace. Landlock
 //! alone has only allow rules, bound to the files that exist at startup, so a stdio server would
-//! not see files that are created later in any folder above them.
+//! not see files that are created later in any folder above them. Read-only mounts protect the
+//! modes, owners and times of files, which Landlock does not control.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::CStr;
+use std::ffi::{CStr, OsString};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatVfsMountFlags, StatxFlags, statx};
 use rustix::mount::{
     MountFlags, MountPropagationFlags, mount, mount_bind, mount_bind_recursive, mount_change,
     mount_remount,
@@ -22,6 +24,13 @@ use rustix::thread::UnshareFlags;
 const EMPTY: &CStr = c"mode=0755,size=4m,nr_inodes=2048";
 /// The most entries of a folder that is rebuilt without its secrets.
 const ENTRIES_MAX: usize = 512;
+/// The options of a mount that a remount clears unless it repeats them.
+const KEPT_OPTIONS: [(&str, MountFlags); 4] = [
+    ("nodev", MountFlags::NODEV),
+    ("noexec", MountFlags::NOEXEC),
+    ("nosuid", MountFlags::NOSUID),
+    ("nosymfollow", MountFlags::NOSYMFOLLOW),
+];
 
 /// The data directory, after an empty folder was mounted over it.
 pub(super) struct CoveredFolder<'a> {
@@ -127,6 +136,9 @@ pub(super) fn hide_secrets(secrets: &BTreeSet<PathBuf>, writes: &[PathBuf]) -> i
                         CoveredFolder::cover(secret)?;
                     } else if secret.exists() {
                         mount_bind("/dev/null", secret)?;
+                        // The server must not change the device's mode through this path.
+                        let flags = MountFlags::BIND | MountFlags::NOSUID | MountFlags::NOEXEC;
+                        mount_remount(secret, flags | MountFlags::RDONLY, "")?;
                     }
                 }
             }
@@ -142,6 +154,77 @@ pub(super) fn make_read_only(path: &Path) -> io::Result<()> {
     let mut flags = MountFlags::BIND | MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV;
     flags.set(MountFlags::NOEXEC, present.contains(StatVfsMountFlags::NOEXEC));
     Ok(mount_remount(path, flags, "")?)
+}
+
+/// Makes all files read-only, except those in `writes` and in the mounts at `scratch`.
+pub(super) fn make_rest_read_only(writes: &[PathBuf], scratch: &[PathBuf]) -> io::Result<()> {
+    // The table of mounts has canonical paths.
+    let real = |paths: &[PathBuf]| -> BTreeSet<PathBuf> {
+        paths.iter().filter_map(|path| path.canonicalize().ok()).collect()
+    };
+    let writes = real(writes);
+    let scratch = real(scratch);
+    // A file cannot be renamed from one mount to another, so only the outermost folders get one.
+    let is_nested = |path: &PathBuf| writes.iter().any(|top| path.starts_with(top) && path != top);
+    for path in writes.iter().filter(|path| !is_nested(path)) {
+        mount_bind_recursive(path, path)?;
+    }
+    let table = fs::read("/proc/self/mountinfo")?;
+    for entry in table.split(|byte| *byte == b'\n').filter_map(MountEntry::parse) {
+        let is_writable = writes.iter().chain(&scratch).any(|it| entry.path.starts_with(it));
+        if is_writable || entry.has("ro") || !entry.is_reachable() {
+            continue;
+        }
+        let mut flags = MountFlags::BIND | MountFlags::RDONLY;
+        for (option, flag) in KEPT_OPTIONS {
+            flags.set(flag, entry.has(option));
+        }
+        let remounted = mount_remount(&entry.path, flags, "").map_err(io::Error::from);
+        unless_missing(remounted).map_err(|error| {
+            let path = entry.path.display();
+            io::Error::other(format!(
+                "cannot make `{path}` read-only in the sandbox: {error}; allow remounts in the \
+                 service unit or the container's security profile"
+            ))
+        })?;
+    }
+    // The former directory is on the mount below, which may now be read-only.
+    std::env::set_current_dir(std::env::current_dir()?)
+}
+
+/// A line of `/proc/self/mountinfo`.
+struct MountEntry<'a> {
+    id: u64,
+    path: PathBuf,
+    options: &'a str,
+}
+
+impl<'a> MountEntry<'a> {
+    fn parse(line: &'a [u8]) -> Option<Self> {
+        let mut fields = line.split(|byte| *byte == b' ');
+        let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+        // Each backslash is followed by a byte's three octal digits.
+        let mut pieces = fields.nth(3)?.split(|byte| *byte == b'\\');
+        let mut path = pieces.next()?.to_vec();
+        for piece in pieces {
+            let (digits, rest) = piece.split_at_checked(3)?;
+            path.push(u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok()?);
+            path.extend_from_slice(rest);
+        }
+        let options = str::from_utf8(fields.next()?).ok()?;
+        Some(Self { id, path: OsString::from_vec(path).into(), options })
+    }
+
+    fn has(&self, option: &str) -> bool {
+        self.options.split(',').any(|it| it == option)
+    }
+
+    /// False if another mount covers it, or this user cannot get there.
+    fn is_reachable(&self) -> bool {
+        // Neither start an automount, nor wait for a file server.
+        let flags = AtFlags::NO_AUTOMOUNT | AtFlags::STATX_DONT_SYNC;
+        statx(CWD, &self.path, flags, StatxFlags::MNT_ID).is_ok_and(|it| it.stx_mnt_id == self.id)
+    }
 }
 
 /// Shows `text` in place of a system file. The text is stored in the covered data directory.
