@@ -1,6 +1,7 @@
 //! Checks one program with its arguments against the entries of a blocklist.
 
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::blocked::{BlockedCommand, EntryMark};
@@ -61,8 +62,10 @@ impl<'a> ShellCheck<'a> {
             }
             for start in self.after_subcommands(entry, command)? {
                 let arguments = command.call.words.get(start..).unwrap_or_default();
-                if self.has_marks(entry, command, arguments)? {
-                    self.check_paths(entry, command, arguments)?;
+                let mut assumed = None;
+                if self.has_marks(entry, command, arguments, &mut assumed)? {
+                    self.check_paths(entry, command, arguments)
+                        .map_err(|objection| assumed.map_or(objection, ShellWord::unknown))?;
                 }
             }
         }
@@ -98,11 +101,13 @@ impl<'a> ShellCheck<'a> {
         Ok(starts)
     }
 
-    fn has_marks(
+    /// `assumed` receives an unknown word that was taken for one of the entry's flags.
+    fn has_marks<'w>(
         &self,
         entry: &BlockedCommand,
-        command: FlaggedCall<'_>,
+        command: FlaggedCall<'w>,
         arguments: &[ShellWord<'_>],
+        assumed: &mut Option<ShellWord<'w>>,
     ) -> ShellResult<bool> {
         for (mark, is_wanted) in &entry.marks {
             let is_present = match mark.flag() {
@@ -111,11 +116,34 @@ impl<'a> ShellCheck<'a> {
                 }
                 Some(_) | None => self.has_mark(mark, command, arguments)?,
             };
-            if is_present != *is_wanted {
+            if is_present == *is_wanted {
+                continue;
+            }
+            *assumed = match mark.flag() {
+                Some(flag) if *is_wanted => self.possible_flag(command, flag.names)?,
+                Some(_) | None => None,
+            };
+            if assumed.is_none() {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// An unknown word that may become one of these flags. Earlier editions see none.
+    fn possible_flag<'w>(
+        &self,
+        FlaggedCall { call, flags }: FlaggedCall<'w>,
+        names: &[String],
+    ) -> ShellResult<Option<ShellWord<'w>>> {
+        if self.edition < ShellEdition::Fourth || call.words.iter().all(|it| it.is_literal()) {
+            return Ok(None);
+        }
+        self.spend_on_flags(call.words)?;
+        let open = call.words.iter().filter(|word| !word.is_literal());
+        let bytes: usize = open.map(|word| word.source.len() + word.text.len()).sum();
+        self.spend(names.len() * bytes)?;
+        Ok(flags.possible(call.words, names))
     }
 
     fn has_mark(
@@ -171,9 +199,10 @@ impl<'a> ShellCheck<'a> {
     fn check_paths(
         &self,
         entry: &BlockedCommand,
-        FlaggedCall { call, flags }: FlaggedCall<'_>,
+        command: FlaggedCall<'_>,
         arguments: &[ShellWord<'_>],
     ) -> ShellResult {
+        let FlaggedCall { call, flags } = command;
         let Some(slot) = &entry.path else {
             return Err(forbidden(&joined(call.words), "is a listed command"));
         };
@@ -181,7 +210,13 @@ impl<'a> ShellCheck<'a> {
         let check = |word: &ShellWord<'_>| self.probable_path(*word, access, call.directories);
         if !entry.path_flags.is_empty() {
             self.spend_on_flags(call.words)?;
-            return flags.values(call.words, &entry.path_flags).iter().try_for_each(check);
+            flags.values(call.words, &entry.path_flags).iter().try_for_each(check)?;
+            if access == PathAccess::Write
+                && let Some(word) = self.possible_flag(command, &entry.path_flags)?
+            {
+                return Err(word.unknown());
+            }
+            return Ok(());
         }
         // A number is usually the value of a flag.
         let is_operand = |word: &&ShellWord<'_>| {

@@ -7,7 +7,8 @@ pub enum ShellEdition {
     First,
     /// Up to release 1.2.0. The third edition of the policy language changed no `shell` rule.
     Second,
-    /// A flag exempts a command from a blocklist only if the program certainly reads it.
+    /// A flag exempts a command from a blocklist only if the program certainly reads it. An unknown
+    /// word that looks like a blocked flag makes the command indeterminate.
     #[default]
     Fourth,
 }

@@ -6,11 +6,13 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::synopsis::{ListedFlag, Synopsis};
-use crate::word::ShellWord;
+use crate::word::{ShellWord, WordForm};
 
 /// The fewest characters of an abbreviated long flag, with its dashes.
 const ABBREVIATION_CHARS: usize = 4;
 const SUBCOMMANDS_MAX: usize = 8;
+/// The last words in the names of variables that hold flags, as in `CURL_OPTS`.
+const FLAG_VARIABLES: [&str; 5] = ["args", "flag", "flags", "options", "opts"];
 
 /// What a rule says about the flags of one program.
 #[derive(Clone, Copy)]
@@ -135,6 +137,27 @@ impl<'a> KnownFlags<'a> {
         found
     }
 
+    /// The first unknown word that may become one of these flags.
+    pub(crate) fn possible<'w>(
+        self,
+        words: &[ShellWord<'w>],
+        names: &[String],
+    ) -> Option<ShellWord<'w>> {
+        let mut rest = words.iter().skip(1).copied();
+        while let Some(word) = rest.next() {
+            if !word.is_literal() {
+                if names.iter().any(|name| may_become(word, name)) {
+                    return Some(word);
+                }
+            } else if word.text == "--" {
+                break;
+            } else if word.text.starts_with('-') && self.takes_next(word.text) == Some(true) {
+                rest.next();
+            }
+        }
+        None
+    }
+
     fn with_value<'w>(self, word: ShellWord<'w>, names: &[String]) -> Option<FlagWithValue<'w>> {
         let parts = word.text.starts_with('-').then(|| self.parts(word.text))?;
         let has_value = |(name, rest): &(String, &str)| {
@@ -147,6 +170,43 @@ impl<'a> KnownFlags<'a> {
         let is_attached = !rest.is_empty() || word.text.ends_with('=') || !word.is_literal();
         Some(FlagWithValue { name, attached: is_attached.then_some(rest) })
     }
+}
+
+/// Whether the line shows that an unknown word may become the flag. Any other is taken for an
+/// operand, because nothing tells it from those of `kill $PID` and `find "$dir"`.
+fn may_become(word: ShellWord<'_>, flag: &str) -> bool {
+    let start = word.text;
+    match word.form {
+        WordForm::Literal | WordForm::Glob => false,
+        WordForm::Split if start.contains(char::is_whitespace) => splits_into(start, flag),
+        WordForm::Unknown | WordForm::Split if start.is_empty() => holds_flags(word.source, flag),
+        // A short flag usually has a long form too.
+        WordForm::Unknown | WordForm::Split => {
+            start == "--" || (flag.starts_with(start) && flag != start)
+        }
+    }
+}
+
+/// Whether the word begins with a variable that is named for flags, or has this one as its default.
+fn holds_flags(source: &str, flag: &str) -> bool {
+    let Some(variable) = source.trim_start_matches('"').strip_prefix('$') else {
+        return false;
+    };
+    let inner = variable.strip_prefix('{').and_then(|it| it.split('}').next());
+    let text = inner.unwrap_or(variable);
+    let after = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+    let name = text.strip_suffix(after).unwrap_or_default();
+    let last = name.rsplit('_').next().unwrap_or_default();
+    let default = after.trim_start_matches(':').strip_prefix(['-', '+', '=']);
+    text.starts_with(['@', '*'])
+        || FLAG_VARIABLES.iter().any(|it| last.eq_ignore_ascii_case(it))
+        || (inner.is_some() && default.is_some_and(|it| splits_into(it, flag)))
+}
+
+fn splits_into(text: &str, flag: &str) -> bool {
+    // The first word stands for the program.
+    let words = [""].into_iter().chain(text.split_whitespace());
+    has_flag(&Vec::from_iter(words.map(ShellWord::of)), flag)
 }
 
 /// Whether the flag is among the words: also in a cluster, with a value, or abbreviated.

@@ -181,6 +181,39 @@ true db -c select -c drop"#;
 }
 
 #[test]
+fn from_the_fourth_edition_an_unknown_word_may_be_a_blocked_flag() {
+    let rule = json!({
+        "blocked": ["git reset --hard", "sed -i <text> <write>", "get -o=<write>"],
+        "flags": ["get [-s -H=<text>]"],
+        "write": ["."],
+    });
+    let policy = load(&text("args", &rule));
+    let operands = r#"
+true git reset "$commit"
+true git reset $(git merge-base a b)
+true git reset -- $ARGS
+true git log $ARGS
+true OPTS='-q --soft'; git reset $OPTS
+true sed $OPTS s/a/b/ file
+true sed -n 1p "$dir-input" /etc/a
+true get -H "$ARGS" a"#;
+    let editions = [ConditionEdition::Third, ConditionEdition::Fourth];
+    assert_decisions(&policy, &editions, "/work", operands);
+    let flags = r#"
+true git reset --$MODE
+true git reset "--$(cat mode)"
+true git reset $RESET_FLAGS
+true git reset "${args[@]}"
+true git reset ${MODE:---hard}
+true how='-q --hard'; git reset $how
+true sed $OPTS s/a/b/ /etc/a
+true get $OPTS a"#;
+    assert_decisions(&policy, &[ConditionEdition::Third], "/work", flags);
+    let corrected = flags.replace("\ntrue", "\nindeterminate");
+    assert_decisions(&policy, &[ConditionEdition::Fourth], "/work", &corrected);
+}
+
+#[test]
 fn git_bash_takes_the_paths_of_windows() {
     let lines = r"
 true          touch /c/work/out/a 'C:\Work\out\b' c:/work/out/c
