@@ -199,7 +199,7 @@ fn is_ordinary_id(kind: SecretKind, value: &[u8]) -> bool {
             }
             // A time, as in a row of a table.
             [b'1' | b'2', _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', ..] => true,
-            _ => false,
+            _ => value.starts_with(b"arn:"),
         },
     }
 }

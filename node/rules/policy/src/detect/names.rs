@@ -90,6 +90,16 @@ const SECRET_OBJECTS: [&str; 3] = ["existingsecret", "pullsecret", "tlssecret"];
 /// The other words that a name can end with. The last two are the types in `TOKEN: str = …`.
 const LAST_WORDS: [&str; 10] =
     ["auth", "key", "pass", "pat", "session", "sid", "sig", "token", "str", "string"];
+/// Ends of names that count from the third list on, and the suffix that each adds to a known name.
+/// A kubeconfig has `client-key-data`.
+const LONGER_FORMS: [(&str, &str); 6] = [
+    ("keydata", "data"),
+    ("keys", "s"),
+    ("passphrases", "s"),
+    ("passwords", "s"),
+    ("secrets", "s"),
+    ("tokens", "s"),
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SecretKind {
@@ -99,7 +109,7 @@ pub(super) enum SecretKind {
     Password,
     /// A key, unless it is a plain ID. Many tools return the ID of a session for the next call.
     SessionId,
-    /// A key, unless it is a time or the address of a currency.
+    /// A key, unless it is a time, an ARN or the address of a currency.
     Token,
 }
 
@@ -115,6 +125,7 @@ pub(super) struct NameEndings {
 
 static ENDINGS: Lazy<NameEndings> = Lazy::new(|| {
     let words = PASSWORDS.iter().chain(&KEYS).chain(&STAGES).chain(&LAST_WORDS);
+    let words = words.chain(LONGER_FORMS.iter().map(|(ending, _)| ending));
     let long = words.clone().map(|word| last_letters(word.as_bytes()));
     let long = long.map(|ending| (ending, u64::MAX >> (ending.leading_zeros() & !7)));
     let long = array::from_fn(|at| long.clone().filter(|it| bucket(it.0) == at).collect());
@@ -237,6 +248,11 @@ pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<Secre
     if is_directory {
         return None;
     }
+    // A list of `secrets` often has their names, which look like passwords.
+    if list >= SecretList::Third && name.ends_with(b"secrets") {
+        return Some(SecretKind::Token);
+    }
+    let name = if list >= SecretList::Third { shortest_form(name) } else { name };
     if ends(name, &SECRET_OBJECTS) {
         return Some(SecretKind::Key);
     }
@@ -278,6 +294,12 @@ pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<Secre
             || (ends(name, &["session", "sid"]) && is_cookie(text, end))
     };
     is_key.then_some(SecretKind::Key)
+}
+
+/// The letters of a name without the suffix of one of [`LONGER_FORMS`].
+fn shortest_form(name: &[u8]) -> &[u8] {
+    let form = LONGER_FORMS.iter().find(|(ending, _)| name.ends_with(ending.as_bytes()));
+    form.and_then(|(_, suffix)| name.strip_suffix(suffix.as_bytes())).unwrap_or(name)
 }
 
 /// Where the value of the name that ends at `end` begins, also in `name: PWD, value: …`.

@@ -30,7 +30,7 @@ pub(super) enum SecretList {
     First,
     /// Also the keys of many more services, and values after the name of a secret.
     Second,
-    /// Also the signatures of links, but no IDs that an agent must pass on.
+    /// Also the signatures of links and plural names, but no IDs that an agent must pass on.
     Third,
 }
 

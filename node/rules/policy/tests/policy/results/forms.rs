@@ -12,7 +12,7 @@ use super::detectors::{FIRST_FORMATS, FURTHER_FORMATS, NAMED_VALUES, made_up};
 use super::{document, given, pattern, policy, redact};
 
 /// The name of a field, and the format of a value that only this name marks as secret.
-const NAMED_FIELDS: [(&str, &str); 10] = [
+const NAMED_FIELDS: [(&str, &str); 15] = [
     ("password", "<A12>7"),
     ("password", r#"Xk2<A4>["\\]<A4>"#),
     ("DB_PASSWORD", "[a-z]{12}"),
@@ -23,6 +23,11 @@ const NAMED_FIELDS: [(&str, &str); 10] = [
     ("accessToken", "<H40>"),
     ("pass\u{200b}word", "<A12>7"),
     ("SecretAccessKey", "<B40>"),
+    ("tokens", "<H40>"),
+    ("passwords", "<A12>7"),
+    ("api_keys", "<H32>"),
+    ("secrets", "<H32>"),
+    ("client-key-data", "LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0t<H40>"),
 ];
 const OTHER_SAMPLES: [(&str, &str); 10] = [
     ("cards", "4111 1111 1111 1111"),
@@ -196,6 +201,14 @@ fn ids_and_tokens_that_an_agent_passes_on_stay_in_every_form() {
         ("key", "<A32>"),
         ("idempotency_key", "<H32>"),
         ("password", "Enter your password"),
+        ("max_tokens", "128000"),
+        ("MAX_TOKENS", "128000"),
+        ("tokens", "internationalization"),
+        ("page_tokens", "<H32>"),
+        ("keys", "<H32>"),
+        ("publicKeyData", "<H40>"),
+        ("secrets", "database1"),
+        ("secrets", "arn:aws:ssm:us-east-1:123456789012:parameter/db"),
     ] {
         let value = made_up(format, runner);
         secrets.assert_in_every_shape(name, &value, &value);
@@ -243,6 +256,8 @@ fn earlier_editions_decide_as_they_did() {
         ("args", "secrets", json!({"url": "postgres://app:Xk29fjq7Lp@db/shop"})),
         ("args", "secrets_v2", json!({"body": {"password": "Qm7xT2vLp9Zr4k"}})),
         ("args.password", "secrets_v2", json!({"password": "Qm7xT2vLp9Zr4k"})),
+        ("args", "secrets_v2", json!({"body": "passwords: Qm7xT2vLp9Zr4k"})),
+        ("args", "secrets_v2", json!({"body": "client-key-data: LS0tLS1CRUdJTiBFWS0tLS0t"})),
         ("args", "cards", json!({"card": "6799123456789017"})),
         ("args", "cards_v2", json!({"card": "41111111\u{200b}11111111"})),
         ("args", "ibans", json!({"iban": "DE 89 3704 0044 0532 0130 00"})),
