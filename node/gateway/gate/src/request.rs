@@ -98,8 +98,8 @@ async fn identify(
         Method::GET => capacity.has_room_for(user),
         _ => capacity.may_read(user),
     };
-    // A hook may report a call that has run. One that asks for a call needs its share later.
-    if inbound.hook.is_some() || (has_room && !capacity.is_flooding(user)) {
+    // A hook may report a call that has run.
+    if has_room && (inbound.hook.is_some() || !capacity.is_flooding(user)) {
         return Ok((grant, share));
     }
     answer.pause = capacity.pause_before_rejection(user);
