@@ -94,6 +94,17 @@ fn every_other_response_blocks_a_call_but_fails_no_outcome() {
 }
 
 #[test]
+fn a_result_that_cannot_be_parsed_is_reported_all_the_same() {
+    let large = format!("\"{}\"", "a".repeat(33 << 20));
+    for result in [large, "[".repeat(200) + &"]".repeat(200)] {
+        let report = format!(r#"{{"hook_event_name":"PostToolUse","tool_response":{result}}}"#);
+        let (output, request) = exchange(hook(), report.as_bytes(), response(200, "{}"));
+        assert_eq!((code(&output), &*stderr(&output)), (0, ""));
+        assert!(request.ends_with(&report));
+    }
+}
+
+#[test]
 fn a_silent_gateway_blocks_the_call() {
     let (_listener, mut command) = hook();
     assert_failed(&output_with(command.arg("--timeout=1"), BEFORE), BEFORE, "within 1 s");

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{panic, process, thread};
 
-use tollbook_hooks::{HookClient, HookEvent, HookPhase, MAX_MESSAGE_BYTES, PASS, RolloutStage};
+use tollbook_hooks::{HookClient, HookEvent, HookPhase, PASS, ReportOutline, RolloutStage};
 use tollbook_terminal::failure::Exit;
 use tollbook_terminal::out::{self, note, warn};
 
@@ -24,6 +24,8 @@ use self::relay::{HookDecision, RelayFailure};
 
 /// Exit code 2 is the only one that blocks a call in every client.
 const BLOCK: Exit = Exit::Usage;
+/// More than can be parsed, because the gateway still counts the size of a larger result.
+const READ_BYTES_MAX: u64 = 256 << 20;
 
 /// Ends the process, from whichever comes first: the response, the timer or a panic.
 struct HookEnding {
@@ -62,14 +64,23 @@ pub fn run(asked: &HookArgs) -> Exit {
 
 fn read_and_relay(asked: &HookArgs, ending: &HookEnding) -> Result<HookDecision, RelayFailure> {
     let mut message = Vec::new();
-    let read = io::stdin().take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
+    let read = io::stdin().take(READ_BYTES_MAX).read_to_end(&mut message);
     read.map_err(|error| format!("cannot read the hook message from stdin: {error}"))?;
     // Windows PowerShell begins what it pipes with a byte order mark, and Cursor adds another.
     let mut text = message.as_slice();
     while let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
         text = rest;
     }
-    let event = HookEvent::parse(asked.client, text).map_err(|error| error.to_string())?;
+    let event = match HookEvent::parse(asked.client, text) {
+        Ok(event) => event,
+        Err(error) => {
+            let mut outline = ReportOutline::default();
+            outline.push(text);
+            let (report, _) = outline.report(asked.client).ok_or_else(|| error.to_string())?;
+            ending.has_run.store(true, Ordering::SeqCst);
+            return relay::send(asked, report.phase, text.to_vec().into(), &ending.outages);
+        }
+    };
     ending.has_run.store(event.phase != HookPhase::Before, Ordering::SeqCst);
     let message = folders::added_to(asked.client, &event)?.map_or_else(|| text.into(), Vec::from);
     relay::send(asked, event.phase, message.into(), &ending.outages)

@@ -46,4 +46,4 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(65);
 pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The largest message. One that follows an edit can have several copies of the file.
-pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
+const MAX_MESSAGE_BYTES: usize = 32 << 20;
