@@ -136,8 +136,9 @@ async fn a_client_that_comes_back_during_its_call_goes_on_with_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_resumption_says_that_its_call_may_have_run() {
     let broken = InterruptedCall::start(ONE_TOOL).await;
-    let rejection = b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n";
-    broken.rest.send(rejection.to_vec()).await.expect("it listens");
+    let address = broken.server.address;
+    drop(broken.server);
+    until("the server's end", || std::net::TcpStream::connect(address).is_err()).await;
     let mut get =
         RawRequest::legacy(&broken.grant, Some(&broken.session), "").add("Last-Event-ID", "5");
     get.line = get.line.replace("POST", "GET");
