@@ -52,7 +52,7 @@ pub(crate) enum CallKind {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a request")]
 pub(crate) struct Call {
-    id: CallId,
+    attempt: CallAttempt,
     content: CallContent,
     kind: CallKind,
     wire: Wire,
@@ -80,8 +80,20 @@ pub(crate) struct Call {
     pub(crate) timing: Option<Arc<CallTiming>>,
     /// Set if the client runs the call itself.
     pub(crate) hook: Option<Box<HookCall>>,
+}
+
+/// What a held call gets again each time that it is evaluated.
+#[derive(Debug)]
+struct CallAttempt {
+    id: CallId,
     /// The index of its intent record.
     record: OnceLock<u64>,
+}
+
+impl CallAttempt {
+    fn new() -> Self {
+        Self { id: new_id(), record: OnceLock::new() }
+    }
 }
 
 /// The request metadata of a message: who sent it, and when.
@@ -149,7 +161,7 @@ impl Call {
             CallContent::Listen { .. } => sender.headers.contains_key(LAST_EVENT_ID),
         };
         Self {
-            id: new_id(),
+            attempt: CallAttempt::new(),
             is_continuation,
             content,
             kind,
@@ -165,13 +177,13 @@ impl Call {
             receipt: None,
             timing: None,
             hook: None,
-            record: OnceLock::new(),
         }
     }
 
     /// Makes a denied call a new attempt, with its own call ID, record and receipt.
     pub(crate) fn renew(&mut self, now: Moment) {
-        (self.id, self.record, self.sender.received) = (new_id(), OnceLock::new(), now);
+        self.attempt = CallAttempt::new();
+        self.sender.received = now;
         self.receipt = self.receipt.take().map(|draft| Arc::new(draft.renewed()));
         if let Some(timing) = &self.timing {
             timing.restart(now);
@@ -189,20 +201,20 @@ impl Call {
 
     /// Stores the position of the call's intent in the audit log.
     pub(crate) fn note_record(&self, index: u64, frame: [u8; 32]) {
-        self.record.get_or_init(|| index);
+        self.attempt.record.get_or_init(|| index);
         if let Some(receipt) = &self.receipt {
-            receipt.intent.get_or_init(|| (self.id, index, frame));
+            receipt.intent.get_or_init(|| (self.attempt.id, index, frame));
         }
     }
 
     /// The call ID and the index of the intent record, once the intent is recorded.
     pub(crate) fn record(&self) -> Option<(CallId, u64)> {
-        self.record.get().map(|index| (self.id, *index))
+        self.attempt.record.get().map(|index| (self.attempt.id, *index))
     }
 
     /// The ID that identifies the call in the audit log.
     pub(crate) fn id(&self) -> CallId {
-        self.id
+        self.attempt.id
     }
 
     pub(crate) fn kind(&self) -> CallKind {
@@ -370,7 +382,7 @@ impl Call {
             .and_then(Message::id)
             .map(|id| sha256(&[b"tollbook json-rpc id v1\0", id.token().as_bytes()]));
         Element {
-            call: self.id,
+            call: self.attempt.id,
             method: SmolStr::new(self.method()),
             tool: self.tool().map(|tool| SmolStr::new(tool.name)),
             tool_definition,
