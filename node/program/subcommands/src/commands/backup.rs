@@ -81,8 +81,8 @@ pub(super) struct BackupVerifyArgs {
 /// It starts with all calls locked. `tollbook.toml` is not restored.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  \
-    tollbook backup restore /backups --dir /var/lib/tollbook --grants keep \
-    --trust trust.policy --recovery-key recovery.key")]
+    tollbook backup restore saved --dir gateway --grants keep --trust trust.policy \
+    --recovery-key key")]
 pub(super) struct Restore {
     /// Backup directory, or `-` to read a tar archive of it from stdin
     #[arg(value_name = "BACKUP")]
