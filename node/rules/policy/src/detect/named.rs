@@ -199,8 +199,13 @@ fn is_ordinary_id(kind: SecretKind, value: &[u8]) -> bool {
             }
             // A time, as in a row of a table.
             [b'1' | b'2', _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', ..] => true,
-            _ => value.starts_with(b"arn:"),
+            _ => false,
         },
+        SecretKind::Listed => !value.split(|b| !b.is_ascii_alphanumeric()).any(|run| {
+            run.len() >= KEY_BYTES_MIN
+                && run.iter().any(u8::is_ascii_digit)
+                && run.iter().any(u8::is_ascii_alphabetic)
+        }),
     }
 }
 
@@ -273,7 +278,8 @@ fn assigned(text: &[u8], separator: usize, list: SecretList) -> Option<Range<usi
         at += NO_BREAK_SPACE.len();
     }
     if let Some(found) = on_next_line(text, at, sign) {
-        return Some(found);
+        let is_name = kind == SecretKind::Listed && is_ordinary_id(kind, part(text, found.clone()));
+        return (!is_name).then_some(found);
     }
     let quote = text.get(at).copied().filter(|b| b"\"'`".contains(b));
     at += usize::from(quote.is_some());

@@ -109,8 +109,10 @@ pub(super) enum SecretKind {
     Password,
     /// A key, unless it is a plain ID. Many tools return the ID of a session for the next call.
     SessionId,
-    /// A key, unless it is a time, an ARN or the address of a currency.
+    /// A key, unless it is a time or the address of a currency.
     Token,
+    /// A key only if a long part of it is random. Plural names often list names, words or IDs.
+    Listed,
 }
 
 /// The ends of all names, in lower case and with the last letter in the lowest byte.
@@ -250,9 +252,11 @@ pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<Secre
     }
     // A list of `secrets` often has their names, which look like passwords.
     if list >= SecretList::Third && name.ends_with(b"secrets") {
-        return Some(SecretKind::Token);
+        return Some(SecretKind::Listed);
     }
+    let whole = name;
     let name = if list >= SecretList::Third { shortest_form(name) } else { name };
+    let or_listed = |kind| if name == whole { kind } else { SecretKind::Listed };
     if ends(name, &SECRET_OBJECTS) {
         return Some(SecretKind::Key);
     }
@@ -277,7 +281,7 @@ pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<Secre
         if list >= SecretList::Third && !is_variable && !is_passed_on(kind, word_starts) {
             let mut rests = HANDLES.iter().filter_map(|word| kind.strip_suffix(word.as_bytes()));
             let is_handle = rests.any(|rest| (word_starts >> rest.len()) & 1 == 1);
-            return (!is_handle).then_some(SecretKind::Token);
+            return (!is_handle).then_some(or_listed(SecretKind::Token));
         }
         // AWS's `ClientToken` makes a request idempotent. A variable of that name is a credential.
         !is_passed_on(kind, word_starts)
@@ -293,7 +297,7 @@ pub(super) fn kind_at(text: &[u8], end: usize, list: SecretList) -> Option<Secre
             || (is_last("sig") && is_in_query)
             || (ends(name, &["session", "sid"]) && is_cookie(text, end))
     };
-    is_key.then_some(SecretKind::Key)
+    is_key.then_some(or_listed(SecretKind::Key))
 }
 
 /// The letters of a name without the suffix of one of [`LONGER_FORMS`].

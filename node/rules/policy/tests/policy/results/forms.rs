@@ -208,6 +208,13 @@ fn ids_and_tokens_that_an_agent_passes_on_stay_in_every_form() {
         ("keys", "<H32>"),
         ("publicKeyData", "<H40>"),
         ("secrets", "database1"),
+        ("secrets", "s3-backup-credentials"),
+        ("secrets", "default-token-x7k2p"),
+        ("secrets", r"sh\.helm\.release\.v1\.myapp\.v12"),
+        ("tokens", "Donaudampfschifffahrt"),
+        ("tokens", "ORD-2024-000123456"),
+        ("design_tokens", "--font-size-16px"),
+        ("api_keys", "billing-prod-2024-eu1"),
         ("secrets", "arn:aws:ssm:us-east-1:123456789012:parameter/db"),
     ] {
         let value = made_up(format, runner);
