@@ -11,7 +11,7 @@ use crate::word::{ShellWord, WordForm};
 /// The fewest characters of an abbreviated long flag, with its dashes.
 const ABBREVIATION_CHARS: usize = 4;
 const SUBCOMMANDS_MAX: usize = 8;
-/// The last words in the names of variables that hold flags, as in `CURL_OPTS`.
+/// The ends of the names of variables that hold flags, as in `CURL_OPTS` and `gitFlags`.
 const FLAG_VARIABLES: [&str; 5] = ["args", "flag", "flags", "options", "opts"];
 
 /// What a rule says about the flags of one program.
@@ -195,11 +195,10 @@ fn holds_flags(source: &str, flag: &str) -> bool {
     let inner = variable.strip_prefix('{').and_then(|it| it.split('}').next());
     let text = inner.unwrap_or(variable);
     let after = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
-    let name = text.strip_suffix(after).unwrap_or_default();
-    let last = name.rsplit('_').next().unwrap_or_default();
+    let name = text.strip_suffix(after).unwrap_or_default().to_ascii_lowercase();
     let default = after.trim_start_matches(':').strip_prefix(['-', '+', '=']);
     text.starts_with(['@', '*'])
-        || FLAG_VARIABLES.iter().any(|it| last.eq_ignore_ascii_case(it))
+        || FLAG_VARIABLES.iter().any(|it| name.ends_with(it))
         || (inner.is_some() && default.is_some_and(|it| splits_into(it, flag)))
 }
 

@@ -203,6 +203,7 @@ true get -H "$ARGS" a"#;
 true git reset --$MODE
 true git reset "--$(cat mode)"
 true git reset $RESET_FLAGS
+true git reset $gitFlags
 true git reset "${args[@]}"
 true git reset ${MODE:---hard}
 true how='-q --hard'; git reset $how
