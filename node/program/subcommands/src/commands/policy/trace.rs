@@ -148,7 +148,8 @@ impl ShownTrace {
 fn operand(policy: Option<&Json>, pointer: &str) -> Option<String> {
     let condition = policy?.root().pointed(pointer)?;
     let value = condition.get("value")?;
-    Some(shown(value.raw(), VALUE_CHARS))
+    let one_line = Vec::from_iter(value.raw().lines().map(str::trim)).join(" ");
+    Some(shown(&one_line, VALUE_CHARS))
 }
 
 fn verb(result: &str, decides: bool) -> &'static str {
@@ -322,5 +323,17 @@ impl ShownLimit {
             "{mark}{counter} per {window}, by {scope}: {used} used, {amount}, at most {max}: \
              {told}\n"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operand_of_several_lines_is_shown_on_one() {
+        let text = "{\"rule\": {\"value\": [\r\n  \"a  b\",\n  \"c\"\n]}}";
+        let policy = parse(text.to_owned(), &ProfileLimits::CALL).ok();
+        assert_eq!(operand(policy.as_ref(), "/rule").as_deref(), Some(r#"[ "a  b", "c" ]"#));
     }
 }
