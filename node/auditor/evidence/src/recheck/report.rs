@@ -368,7 +368,8 @@ impl RecheckReport {
             if self.excludes_locks {
                 verdict.excluded(locks);
             } else {
-                let advice = "ask for a whole export, or run `recheck` with `--no-locks`";
+                let advice =
+                    "ask for a whole export, or run `recheck --no-locks`, or `report --no-recheck`";
                 verdict.unchecked(locks, advice);
             }
         }

@@ -370,7 +370,8 @@ impl Backup {
         let trust = self.report.trust.as_ref();
         if trust.is_some_and(|trust| trust.origin == TrustOrigin::BesideLog) {
             lines.push(
-                "the trust file is the backup's own; name your own copy with `--trust`".to_owned(),
+                "the trust file came with the records; name your own copy with `--trust`"
+                    .to_owned(),
             );
         }
         lines
