@@ -77,7 +77,7 @@ def bundled_in(crate: str, version: str, source: Path) -> Part | None:
             purl = PackageURL("github", "facebook", "zstd", f"v{inner.removeprefix('zstd.')}")
             return Part(purl, "BSD-3-Clause OR GPL-2.0-only", read(source / "zstd/LICENSE"))
         case "libmimalloc-sys":
-            library = source / "c_src/mimalloc/v3"
+            library = source / "mimalloc"
             header = (library / "include/mimalloc.h").read_text()
             digits = re.findall(r"#define MI_MALLOC_VERSION (\d+)(\d\d)(\d\d)\b", header)[0]
             tag = "v" + ".".join(str(int(each)) for each in digits)
