@@ -127,11 +127,13 @@ check: setup ## Lint, and test the crates that changed since BASE and the crates
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	tests/run --changed $(ONLY)
 
+# The second Clippy sees the programs for users and auditors without the gateway's features.
 lint: setup ## Check formatting, lints, licences, scripts, workflows and the manual's terms
 	python3 -B tests/docs/terms.py
 	python3 -B tests/lint/names.py
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --locked -p tollbook-desktop -p tollbook-verify --bins -- -D warnings
 	bash tests/lint/dependencies
 	bash tests/lint/run
 	bash tests/lint/console-types

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use tollbook_commands::command::SignInId;
 
 use crate::secret::StoredCredential;
+#[cfg(feature = "stdio")]
 use crate::stdio::ProcessOwner;
 
 /// Why a call has no token for its server. The message is for the client, and has no secret.
@@ -17,6 +18,7 @@ use crate::stdio::ProcessOwner;
 pub struct NoToken(pub String);
 
 /// Obtains and renews tokens. Each future ends within 15 s, and may be dropped at any time.
+#[cfg(feature = "stdio")]
 pub trait Broker: fmt::Debug + Send + Sync {
     /// Returns once the server can be called: its OAuth token is ready, if it uses one, and so
     /// is an exchanged token for each of these audiences.
