@@ -169,7 +169,11 @@ impl Peers {
         let broken = |reason: String| LinkError::Broken { node, reason };
         let (header, answer) = PeerAnswer::decode(answer)
             .map_err(|error| broken(format!("cannot decode its response: {error}")))?;
-        self.check(node, &header).map_err(|refused| broken(refused.to_string()))?;
+        // A node that has missed its removal would take the refusals for contact with its leader,
+        // and stay ready.
+        if !matches!(answer, PeerAnswer::Refused(PeerRefusal::Removed)) {
+            self.check(node, &header).map_err(|refused| broken(refused.to_string()))?;
+        }
         if let PeerAnswer::Refused(refused) = answer {
             if refused == PeerRefusal::RolledBack
                 && let Some((_, fatal)) = self.state.get()

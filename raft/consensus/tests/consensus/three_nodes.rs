@@ -217,6 +217,21 @@ fn leadership_is_handed_over_and_members_come_and_go() {
 }
 
 #[test]
+fn a_node_that_has_missed_its_removal_has_no_quorum() {
+    on_time(async {
+        let nodes = Nodes::three().await;
+        let leader = nodes.leader(&[1, 2, 3]).await;
+        let gone = if leader == 3 { 2 } else { 3 };
+        nodes.wires.cut.lock().unwrap().insert(gone.into());
+        nodes.at(leader).change(MemberChange::Remove { node: gone.into() }).await.unwrap();
+        nodes.wires.cut.lock().unwrap().clear();
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let quorum = nodes.at(gone).status().quorum;
+        assert!(quorum.is_none_or(|ago| ago > Duration::from_secs(5)), "{quorum:?}");
+    });
+}
+
+#[test]
 fn a_node_stops_at_a_cluster_version_that_it_does_not_support() {
     on_time(async {
         let nodes = Nodes::three().await;
