@@ -232,3 +232,43 @@ test("pending calls appear by themselves, and Cancel stops a batch", async () =>
   cancelled.resolve(null);
   await sees(tab, "1 call approved. You cancelled, so 2 calls are still pending.");
 });
+
+test("a stale form overwrites nothing, and keeps what was typed", async () => {
+  const allow = fixture.file("open.json", JSON.stringify({ version: "1", default: "allow" }));
+  for (const line of [
+    `policy apply fence ${allow}`,
+    "guardrail attach fence --server shop",
+    "team add red",
+    "role add dora --role reader",
+  ])
+    await fixture.command(line);
+  /** The page, the form's row, what is typed, another user's change, and how that is read.
+   * @type {[string, string, Record<string, string>, string, string][]} */
+  const cases = [
+    ["teams", "red", { "Payload capture": "any" }, "team add red --description new", "team list"],
+    ["roles", "dora", { Role: "auditor" }, "role set dora --role approver", "role list"],
+    ["settings", "Payload capture", { Capture: "none" }, "audit capture all", "audit capture"],
+    [
+      "policies",
+      "fence",
+      { Teams: "red" },
+      "guardrail attach fence --server crm",
+      "guardrail list",
+    ],
+  ];
+  for (const [view, row, typed, change, read] of cases) {
+    await go(page, view);
+    const button = buttonAt(page, row, "Change");
+    await button.waitFor();
+    await fixture.command(change);
+    const stored = await json(read);
+    await submit(page, button, typed);
+    await sees(page, "Someone has changed this since the page was loaded");
+    for (const [label, value] of Object.entries(typed)) {
+      const input = page.locator("dialog[open]").getByLabel(new RegExp(`^${label}`));
+      assert.equal(await input.first().inputValue(), value);
+    }
+    assert.deepEqual(await json(read), stored);
+    await press(page, "Cancel");
+  }
+});

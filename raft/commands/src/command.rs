@@ -54,7 +54,7 @@ pub use tollbook_audit::Micros;
 pub use access::{
     AccessCommand, AccessRecord, AccessRemoval, RemovedAccess, TeamCapture, TeamReach,
 };
-pub use admin::{AdminCommand, ChangeSet, PlanOrigin, ScopedRole, ToolHashes};
+pub use admin::{AdminCommand, ChangeSet, PlanOrigin, Precondition, ScopedRole, ToolHashes};
 pub use calls::{
     Cause, Charge, CountedDenials, Decision, Element, Intent, IntentFrom, List, Outcome,
     PlaintextArgument, RejectionCounts, Status,
@@ -565,6 +565,9 @@ pub enum Command {
     Reach(Box<AccessCommand>),
     /// Stores what serves a caller's tool calls from now on. Writes no record.
     HolderPut(CallerKey, StateHolder),
+    /// Applies a command only if the precondition holds. It is encoded, so that decoding never
+    /// recurses.
+    If(Precondition, Vec<u8>),
 }
 
 impl From<AccessCommand> for Command {
@@ -728,7 +731,8 @@ impl Command {
             | Self::Recovery(_)
             | Self::DenialsCounted(_)
             | Self::Reach(_)
-            | Self::HolderPut(..) => RELEASE_2_0,
+            | Self::HolderPut(..)
+            | Self::If(..) => RELEASE_2_0,
             Self::ReviewDecide(_) | Self::ReviewTotals(_) => IDENTITY,
             Self::Parts(_) => GRANT_PARTS,
             Self::Shadow(_) => SHADOWS,

@@ -29,6 +29,10 @@ pub enum CommitError {
 /// What is wrong with a batch or a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Rejection {
+    #[error("the object has changed since it was read")]
+    Changed,
+    #[error("the object exists already")]
+    Exists,
     /// A change set contains a command that is unknown, or is not an administrator's change.
     #[error("the change set contains a command that it cannot have")]
     ChangeSet,

@@ -519,6 +519,7 @@ const fn name_of(command: &Command) -> &'static str {
         Command::Scim(_) => "scim",
         Command::HolderPut(..) => "holder_put",
         Command::HookPut(..) => "hook_put",
+        Command::If(..) => "if",
         Command::Connections(_) => "connections",
         Command::SoftwareSeen(_) | Command::SoftwareRestore(_) => "software",
         Command::ReviewDecide(_) | Command::ReviewTotals(_) => "review",

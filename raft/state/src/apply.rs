@@ -136,7 +136,13 @@ impl State {
         entry.pending.expect_bytes(commands.len().saturating_mul(USUAL_RECORD_BYTES));
         let results = commands
             .into_iter()
-            .map(|command| {
+            .map(|mut command| {
+                if let Command::If(precondition, inner) = &command {
+                    command = match self.command_if(precondition, inner) {
+                        Ok(inner) => inner,
+                        Err(rejection) => return CommandResult::Rejected(rejection),
+                    };
+                }
                 let change = StateChange::of(&command);
                 if self.lacks_approval(change) {
                     return CommandResult::NotDecided(ApprovalFailure::Alone);
@@ -203,6 +209,8 @@ impl State {
             Command::Scim(command) => self.scim_command(entry, *command).unwrap_or_else(identity),
             Command::Lock(command) => self.lock_command(entry, *command).unwrap_or_else(identity),
             Command::Known(command) => self.known_command(entry, *command).unwrap_or_else(identity),
+            // A batch has unwrapped its own, so this one is within another command.
+            Command::If(..) => CommandResult::Rejected(Rejection::ChangeSet),
             Command::HolderPut(key, holder) => {
                 self.holder_put(entry, key, holder).unwrap_or_else(identity)
             }

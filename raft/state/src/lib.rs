@@ -31,6 +31,7 @@ mod locks;
 mod marks;
 pub mod planted;
 mod policies;
+mod preconditions;
 mod rows;
 mod scim;
 mod servers;

@@ -1,4 +1,4 @@
-//! `grant rotate`, and concurrent changes.
+//! `grant rotate`, and the users of grants.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use tollbook_kit::{Node, assert_has, policy, text};
 use crate::tools::fixture::ClusterFixture;
 
 /// A node with a server `s`, a policy `p` and a grant `g`, and the grant's token.
-fn with_grant() -> (Node, String) {
+pub(crate) fn with_grant() -> (Node, String) {
     let node = Node::start();
     node.json(&["server", "add", "s", "--url", "http://127.0.0.1:9/"]);
     node.json(&["policy", "apply", "p", &policy("shell-exec-unsafe.json")]);
@@ -16,7 +16,7 @@ fn with_grant() -> (Node, String) {
 }
 
 /// Sends one request to the admin API. Returns the status and the JSON body.
-fn ask(node: &Node, line: &str, tag: &str, body: &str) -> (u16, Value) {
+pub(crate) fn ask(node: &Node, line: &str, tag: &str, body: &str) -> (u16, Value) {
     let (status, _, body) = node.send(format!(
         "{line} HTTP/1.1\r\nconnection: close\r\nhost: 127.0.0.1\r\nauthorization: Bearer {}\r\n\
          content-type: application/json\r\n{tag}content-length: {}\r\n\r\n{body}",
@@ -85,48 +85,6 @@ fn an_invalid_rotation_is_rejected_with_its_code() {
     let (status, problem) = ask(&node, rotate, "", r#"{"overlap":"1h","more":1}"#);
     assert_eq!((status, &problem["code"]), (400, &json!("TB-ADMIN-JSON")));
     assert_eq!(node.json(&["grant", "show", "g"])["revision"], 1);
-}
-
-/// Sends the same request from enough threads for the requests to overlap.
-fn race(node: &Node, line: &str, tag: &str, body: &str) -> Vec<(u16, Value)> {
-    let one = || ask(node, line, tag, body);
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..12).map(|_| scope.spawn(one)).collect();
-        let joined = threads.into_iter().map(|thread| thread.join().unwrap());
-        joined.collect()
-    })
-}
-
-#[test]
-fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
-    let (node, _) = with_grant();
-    let won = |answers: &[(u16, Value)], status: u16, lost: u16, code: &str| {
-        let mut others = answers.iter().filter(|(found, _)| *found != status);
-        assert_eq!(others.clone().count(), answers.len() - 1, "{answers:?}");
-        assert!(
-            others.all(|(found, problem)| *found == lost && problem["code"] == code),
-            "{answers:?}"
-        );
-    };
-    let first = "if-match: \"1\"\r\n";
-    let moved = r#"{"name":"s","url":"http://127.0.0.1:10/"}"#;
-    let answers = race(&node, "PUT /api/v1/servers/s", first, moved);
-    won(&answers, 200, 412, "TB-ADMIN-REVISION");
-    let told = |(_, problem): &&(u16, Value)| {
-        let detail = problem["detail"].as_str().unwrap_or_default();
-        detail.contains("revision 2")
-    };
-    assert_eq!(answers.iter().filter(told).count(), answers.len() - 1);
-    let rotate = "POST /api/v1/grants/g/rotate";
-    won(&race(&node, rotate, first, "{}"), 200, 412, "TB-ADMIN-REVISION");
-    let new = r#"{"name":"h","server":"s"}"#;
-    let answers = race(&node, "POST /api/v1/grants", "", new);
-    won(&answers, 201, 409, "TB-ADMIN-GRANT-TAKEN");
-    let new = r#"{"name":"t","url":"http://127.0.0.1:10/"}"#;
-    let answers = race(&node, "POST /api/v1/servers", "", new);
-    won(&answers, 201, 409, "TB-ADMIN-SERVER-TAKEN");
-    assert_eq!(node.json(&["grant", "show", "g"])["revision"], 2);
-    assert_eq!(node.json(&["grant", "list"]).as_array().unwrap().len(), 2);
 }
 
 #[test]

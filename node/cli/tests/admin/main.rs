@@ -18,6 +18,7 @@ mod causes;
 mod changes;
 mod client_import;
 mod commands;
+mod concurrent_changes;
 mod console;
 mod declarative;
 mod destinations;

@@ -240,7 +240,7 @@ impl AdminClient {
         path: &[&str],
         body: &impl Serialize,
     ) -> Result<T, ClientError> {
-        self.send_to(method, path, None, body)
+        self.send_if(method, path, None, body)
     }
 
     /// Sends an object that replaces the stored one, but only if that still has this revision.
@@ -251,10 +251,20 @@ impl AdminClient {
         revision: u64,
         body: &impl Serialize,
     ) -> Result<T, ClientError> {
-        self.send_to(method, path, Some(revision), body)
+        self.send_if(method, path, Some(revision), body)
     }
 
-    fn send_to<T: DeserializeOwned>(
+    /// Puts an object, unless one of that name exists.
+    pub fn create<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        body: &impl Serialize,
+    ) -> Result<T, ClientError> {
+        self.replace(Method::PUT, path, 0, body)
+    }
+
+    /// Sends an object. With `revision`, the stored one must still have that revision.
+    pub fn send_if<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &[&str],
@@ -308,7 +318,16 @@ impl AdminClient {
 
     /// Deletes an object and returns its last value.
     pub fn delete<T: DeserializeOwned>(&self, path: &[&str]) -> Result<T, ClientError> {
-        self.ask(Method::DELETE, &self.url(path), None, Bytes::new())
+        self.delete_if(path, None)
+    }
+
+    /// Like [`Self::delete`]. With `revision`, the object must still have that revision.
+    pub fn delete_if<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        revision: Option<u64>,
+    ) -> Result<T, ClientError> {
+        self.ask(Method::DELETE, &self.url(path), revision, Bytes::new())
     }
 
     fn url(&self, path: &[&str]) -> Url {

@@ -5,6 +5,9 @@ export const isConsole = !location.pathname.endsWith("/me/");
 export const BASE = isConsole ? "/api/v1/" : location.pathname;
 
 const NAME_TAKEN = { code: "TB-ADMIN-NAME", detail: "this name exists already; choose another" };
+const CHANGED = {
+  detail: "someone has changed this since the page was loaded; copy what you typed, and reload it",
+};
 
 /** @import * as Routes from "./routes" */
 
@@ -77,7 +80,7 @@ async function send(path, options = {}) {
   const refusal = new Refusal({
     detail: `the request failed with status ${response.status}; try again`,
     ...said,
-    ...(response.status === 412 && revision === 0 && NAME_TAKEN),
+    ...(response.status === 412 && (revision === 0 && path !== "sign-in" ? NAME_TAKEN : CHANGED)),
   });
   if (response.status !== 401 || path === "session") throw refusal;
   await signIn(said.code === "TB-ADMIN-SESSION" && isConsole ? refusal.message : "");

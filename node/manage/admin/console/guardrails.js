@@ -118,7 +118,7 @@ const attachButton = (old) =>
         }
         // Only "Change" has shown the present places, so only it may replace them.
         const { warnings } = await (old
-          ? api(path("guardrails", policy), { method: "PUT", body })
+          ? api(path("guardrails", policy), { method: "PUT", body, revision: old.revision })
           : api(path("guardrails", policy, "attach"), { body }));
         return [
           notice("allow", "Guardrail saved."),

@@ -155,6 +155,7 @@ function changeButtons(holder, warning) {
           api(route, {
             method: "PUT",
             body: { ...bodyOf(values), expires: values.expires || undefined },
+            revision: holder.revision,
           }).then(() => refresh("Role changed.")),
       })),
       dialogButton("Rotate token", "", async () => ({

@@ -87,14 +87,15 @@ const editButton = (status) =>
         .filter(({ display_name }) => !(display_name in mapping(groups)))
         .map(({ display_name }) => `--without-group=${display_name}`),
     ],
-    run: ({ groups }) =>
-      api("scim", { method: "PUT", body: { enabled: true, groups: mapping(groups) } }).then(() =>
-        refresh("SCIM setting saved."),
-      ),
+    run: async ({ groups }) => {
+      const body = { enabled: true, groups: mapping(groups) };
+      await api("scim", { method: "PUT", body, revision: status.revision });
+      return refresh("SCIM setting saved.");
+    },
   }));
 
 /** @type {(status: Api["ScimStatus"]) => Child} */
-const disableButton = ({ groups }) =>
+const disableButton = ({ groups, revision }) =>
   dialogButton("Disable SCIM", "danger", () => ({
     title: "Disable SCIM?",
     about: line(
@@ -104,9 +105,8 @@ const disableButton = ({ groups }) =>
     words: () => ["scim", "disable"],
     run: () => {
       const kept = Object.fromEntries(groups.map((group) => [group.display_name, group.name]));
-      return api("scim", { method: "PUT", body: { enabled: false, groups: kept } }).then(() =>
-        refresh("SCIM disabled."),
-      );
+      const body = { enabled: false, groups: kept };
+      return api("scim", { method: "PUT", body, revision }).then(() => refresh("SCIM disabled."));
     },
   }));
 

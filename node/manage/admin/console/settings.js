@@ -104,7 +104,7 @@ function daysField(days) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function capture(mayChange) {
-  const { level, limit_bytes, retention_seconds } = await api("audit/capture");
+  const { level, limit_bytes, retention_seconds, revision } = await api("audit/capture");
   const days = `${+(retention_seconds / DAY_SECONDS).toFixed(3)}`;
   const change = dialogButton("Change", "", () => ({
     title: "Payload capture",
@@ -125,7 +125,9 @@ async function capture(mayChange) {
         level: values.level,
         retention_seconds: values.days === days ? null : Math.round(+values.days * DAY_SECONDS),
       };
-      return api("audit/capture", { method: "PUT", body }).then(() => refresh("Setting saved."));
+      return api("audit/capture", { method: "PUT", body, revision }).then(() =>
+        refresh("Setting saved."),
+      );
     },
   }));
   return card(

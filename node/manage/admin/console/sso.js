@@ -52,11 +52,7 @@ export async function page({ query, me }) {
     fields: textField("SSO rules", { name: "rules", value: text, rows: 18 }),
     words: () => ["sso", "apply", "sso.json"],
     run: async ({ rules }) => {
-      if ((await api("sign-in").catch(ifMissing))?.revision !== active?.revision)
-        throw new Error(
-          "Someone has changed the rules since this page was loaded. Copy your edits, and reload the page.",
-        );
-      await api("sign-in", { method: "PUT", body: rules });
+      await api("sign-in", { method: "PUT", body: rules, revision: active?.revision ?? 0 });
       return refresh("SSO rules applied.");
     },
   }));

@@ -63,7 +63,7 @@ const CAPTURE = {
 const APPROVERS = { false: "Central approvers", true: "Also the team's approvers" };
 
 /** @type {(team: Api["Team"]) => Child} */
-const reachButton = ({ name, description, capture, approves_guardrails }) =>
+const reachButton = ({ name, description, capture, approves_guardrails, revision }) =>
   dialogButton("Change", "", () => ({
     title: `What team ${name} may do`,
     label: "Save team",
@@ -83,7 +83,7 @@ const reachButton = ({ name, description, capture, approves_guardrails }) =>
         capture: /** @type {Api["Team"]["capture"]} */ (values.capture),
         approves_guardrails: values["approves-guardrails"] === "true",
       };
-      await api(path("teams", name), { method: "PUT", body });
+      await api(path("teams", name), { method: "PUT", body, revision });
       return refresh("Team saved.");
     },
   }));

@@ -7,6 +7,7 @@
 pub(crate) mod checks;
 pub(crate) mod effects;
 pub(crate) mod keys;
+pub(crate) mod precondition;
 pub(crate) mod revocation;
 pub(crate) mod submit;
 pub(crate) mod unstated;

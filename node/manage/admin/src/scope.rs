@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use tollbook_raft::{CommitError, Replica};
-use tollbook_state::command::{Command, TeamCommand};
+use tollbook_state::command::{Command, Precondition, TeamCommand};
 use tollbook_state::{CommandResult, Micros, State, codec};
 
 use crate::change::effects::EffectScope;
@@ -18,6 +18,7 @@ use crate::change::effects::EffectScope;
 pub(crate) struct ScopedReplica {
     whole: Replica,
     team: Option<Arc<TeamScope>>,
+    precondition: Option<Precondition>,
 }
 
 #[derive(Debug)]
@@ -39,12 +40,17 @@ impl WholeState<'_> {
 
 impl ScopedReplica {
     pub(crate) const fn new(whole: Replica) -> Self {
-        Self { whole, team: None }
+        Self { whole, team: None, precondition: None }
     }
 
     pub(crate) fn for_team(&self, name: String, is_central: bool) -> Self {
         let team = TeamScope { name, is_central, view: Mutex::default() };
-        Self { whole: self.whole.clone(), team: Some(Arc::new(team)) }
+        Self { team: Some(Arc::new(team)), ..self.clone() }
+    }
+
+    /// The same replica, whose commands apply only while the precondition holds.
+    pub(crate) fn with_precondition(&self, precondition: Option<Precondition>) -> Self {
+        Self { precondition, ..self.clone() }
     }
 
     /// The team for which the request acts.
@@ -97,15 +103,18 @@ impl ScopedReplica {
     }
 
     pub(crate) async fn commit(&self, command: &Command) -> Result<CommandResult, CommitError> {
-        let Some(team) = &self.team else {
-            return self.whole.commit(command).await;
+        let mut command = match &self.team {
+            Some(team) => Command::from(TeamCommand::OnBehalf {
+                team: team.name.clone(),
+                is_central: team.is_central,
+                command: codec::encode(command),
+            }),
+            None => command.clone(),
         };
-        let on_behalf = TeamCommand::OnBehalf {
-            team: team.name.clone(),
-            is_central: team.is_central,
-            command: codec::encode(command),
-        };
-        let result = self.whole.commit_owned(on_behalf.into()).await;
+        if let Some(precondition) = &self.precondition {
+            command = Command::If(precondition.clone(), codec::encode(&command));
+        }
+        let result = self.whole.commit_owned(command).await;
         self.refresh();
         result
     }

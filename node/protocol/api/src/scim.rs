@@ -42,6 +42,9 @@ pub struct ScimStatus {
     /// The users with an active grant or role whom the provider has not sent, and cannot suspend.
     #[serde(default)]
     pub not_provisioned: Vec<String>,
+    /// For `If-Match`. It differs when `enabled` or the mapping does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
 }
 
 /// A request of the provider that got an error. A deactivation or removal in it applied anyway.

@@ -20,6 +20,9 @@ pub struct CaptureStatus {
     pub retention_seconds: u64,
     /// Whether the cluster has ever stored a payload.
     pub has_captured: bool,
+    /// For `If-Match`. It differs when the setting does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
 }
 
 /// Changes the capture setting. An absent field keeps its value.

@@ -16,6 +16,9 @@ pub const TEAM_HEADER: &str = "tollbook-team";
 pub struct Team {
     pub name: String,
     pub description: String,
+    /// For `If-Match`. It differs when the team's settings do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     pub servers: Vec<String>,
     pub policies: Vec<String>,
     pub credentials: Vec<String>,
@@ -95,6 +98,9 @@ pub struct AttachedGuardrail {
     pub policy: String,
     /// A team sees only what applies to its own servers.
     pub applies_to: GuardrailConfig,
+    /// For `If-Match`; only in the whole cluster's list. It differs when `applies_to` does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     pub digest: String,
     /// The policy, which the teams that it applies to can read here.
     pub text: String,

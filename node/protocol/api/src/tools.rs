@@ -142,6 +142,9 @@ pub struct RoleHolder {
     pub from_sso: bool,
     /// When the role expires.
     pub expires: String,
+    /// For `If-Match`; only in the list. It differs when the role does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// The token; only in the response that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,

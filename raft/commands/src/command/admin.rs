@@ -115,3 +115,12 @@ pub struct PlanOrigin {
     /// Where the files came from, such as a git commit; may be empty.
     pub source: String,
 }
+
+/// What an object must be for a command to apply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Precondition {
+    /// The object, as `KIND/NAME`.
+    pub object: String,
+    /// The start of the object's digest; 0 if it must not exist.
+    pub revision: u64,
+}

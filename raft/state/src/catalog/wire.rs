@@ -45,7 +45,8 @@ pub(crate) fn is_brief(command: &Command) -> bool {
         | Command::Reach(_)
         | Command::User(_)
         | Command::Vault(_)
-        | Command::Team(_) => false,
+        | Command::Team(_)
+        | Command::If(..) => false,
         // A list of tools can void the approval requests of all users.
         Command::Tools(inner) => {
             matches!(**inner, ToolCommand::TaskPut(..) | ToolCommand::Seen { .. })
@@ -95,6 +96,8 @@ impl<'a> StateChange<'a> {
             Command::LogKeyRotate(_) | Command::AdminTokenRotate(_) => ROUTINE,
             // Only the leader proposes it, and the server gets what it got before.
             Command::ServerKeysMove(..) => ROUTINE,
+            // The command within is checked when it is applied.
+            Command::If(..) => ROUTINE,
             // Creating the join token needed approval.
             Command::Join(_) => ROUTINE,
             // These come only from a node's own machine.

@@ -80,6 +80,7 @@ mod parts;
 mod payloads;
 #[cfg(test)]
 mod plans;
+mod preconditions;
 #[cfg(test)]
 mod quotas;
 #[cfg(test)]

@@ -8,13 +8,14 @@ use http::StatusCode;
 
 use tollbook_api::{DestinationConfig, DestinationStatus, ObjectName};
 use tollbook_audit::Head;
+use tollbook_audit::actions::ObjectKind;
 use tollbook_export::delivery::{DeliveryError, confidential_target};
 use tollbook_export::notifications::{Notification, signing_key};
-use tollbook_state::Destination;
 use tollbook_state::command::{Command, DestinationKind, DestinationSettings, ExportCommand};
+use tollbook_state::{Destination, NamedObject};
 
 use super::operations;
-use crate::change::{checks, submit};
+use crate::change::{checks, precondition, submit};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
@@ -84,8 +85,8 @@ pub(crate) async fn put(
     if_match: respond::IfMatch,
     JsonBody(config): JsonBody<DestinationConfig>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
-    if_match.check_existence(context.replica.read(|it| it.destinations.get(&name).is_some()))?;
+    let object = NamedObject::new(ObjectKind::Destination, &name);
+    let context = precondition::check(&context, &if_match, &object).await?;
     let put = context.replica.read(|state| operations::put(state, &admin.0, &name, &config))?;
     if let Some(put) = put {
         if let ExportCommand::DestinationPut { settings, .. } = &put {

@@ -8,17 +8,23 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use http::StatusCode;
 
-use tollbook_api::GuardrailConfig;
+use tollbook_api::{AttachedGuardrail, GuardrailConfig};
+use tollbook_audit::actions::ObjectKind;
+use tollbook_state::NamedObject;
 use tollbook_state::command::{Command, GuardrailScope, TeamCommand};
 use tollbook_state::errors::TeamFault;
 
 use super::operations;
-use crate::change::{effects, submit};
+use crate::change::{effects, precondition, submit};
 use crate::policies::fit::{self, FitOptions, PolicyFit, Unlisted};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, IfMatch, JsonBody};
 use crate::{AdminContext, policies, servers, teams};
+
+fn object(policy: &str) -> NamedObject {
+    NamedObject::new(ObjectKind::Guardrails, policy)
+}
 
 pub(super) async fn list(
     State(context): State<Arc<AdminContext>>,
@@ -33,7 +39,12 @@ pub(super) async fn list(
         };
         let visible = state.teams.guardrails().into_iter().filter_map(|(policy, mut scopes)| {
             scopes.retain(is_visible);
-            if scopes.is_empty() { None } else { operations::shown(state, policy, &scopes).ok() }
+            if scopes.is_empty() {
+                return None;
+            }
+            // The revision covers all places, and a team does not see those.
+            let revision = team.is_none().then(|| state.revision_of(&object(policy)));
+            Some(AttachedGuardrail { revision, ..operations::shown(state, policy, &scopes).ok()? })
         });
         Vec::from_iter(visible)
     });
@@ -44,10 +55,12 @@ pub(super) async fn put(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(policy): Path<String>,
+    if_match: IfMatch,
     unlisted: Unlisted,
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
-    let scopes = checked_scopes(&context, &policy, &config).await?;
+    let context = precondition::check(&context, &if_match, &object(&policy)).await?;
+    let scopes = checked_scopes(&context, &policy, &config)?;
     replace(&context, &admin, &policy, scopes, unlisted).await
 }
 
@@ -59,7 +72,8 @@ pub(super) async fn attach(
     unlisted: Unlisted,
     JsonBody(config): JsonBody<GuardrailConfig>,
 ) -> Result<Response, AdminApiError> {
-    let scopes = checked_scopes(&context, &policy, &config).await?;
+    respond::catch_up(&context).await?;
+    let scopes = checked_scopes(&context, &policy, &config)?;
     let stored = context.replica.read(|state| state.teams.guardrails().remove(&*policy));
     let all = stored.into_iter().flatten().chain(scopes.iter().cloned()).collect();
 
@@ -69,12 +83,11 @@ pub(super) async fn attach(
     commit(&context, &admin, &policy, &all, attach.into(), unlisted).await
 }
 
-async fn checked_scopes(
+fn checked_scopes(
     context: &AdminContext,
     policy: &str,
     config: &GuardrailConfig,
 ) -> Result<BTreeSet<GuardrailScope>, AdminApiError> {
-    respond::catch_up(context).await?;
     context.replica.read(|state| {
         let stored = state.policies.get(policy);
         let stored = stored.ok_or_else(|| policies::operations::unknown(policy.to_owned()))?;
@@ -91,8 +104,9 @@ pub(super) async fn remove(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(policy): Path<String>,
+    if_match: IfMatch,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = precondition::check(&context, &if_match, &object(&policy)).await?;
     replace(&context, &admin, &policy, BTreeSet::new(), Unlisted(false)).await
 }
 

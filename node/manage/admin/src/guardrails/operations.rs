@@ -93,6 +93,7 @@ pub(crate) fn shown(
     Ok(AttachedGuardrail {
         policy: policy.to_owned(),
         applies_to: stored_config(state, scopes),
+        revision: None,
         digest: hex(&stored.digest.0),
         text: stored.text.clone(),
         warnings: warnings(state, &stored.text, scopes),

@@ -7,11 +7,13 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{HoldConfig, ObjectName};
+use tollbook_audit::actions::ObjectKind;
+use tollbook_state::NamedObject;
 use tollbook_state::command::ExportCommand;
 
 use super::operations;
 use crate::AdminContext;
-use crate::change::{checks, submit};
+use crate::change::{checks, precondition, submit};
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
 use crate::web::respond::JsonBody;
@@ -32,9 +34,16 @@ pub(crate) async fn place_hold(
     JsonBody(hold): JsonBody<HoldConfig>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let put = context.replica.read(|state| operations::hold(state, &admin.0, &hold))?;
+    let object = NamedObject::new(ObjectKind::Hold, &hold.name);
+    let (put, context) = context.replica.read(|state| {
+        let put = operations::hold(state, &admin.0, &hold)?;
+        Ok::<_, AdminApiError>((put, precondition::while_unchanged(&context, state, &object)))
+    })?;
     let title = format!("place legal hold {}", hold.name);
-    problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
+    match submit::commit(&context, &admin, title, &put.into()).await.and_then(problem::done) {
+        Err(AdminApiError::AlreadyExists) => return Err(operations::name_taken()),
+        result => result?,
+    }
     // Each node expires payloads independently, so wait until all reachable nodes have the hold.
     context.probe.wait_until_applied().await;
     respond::object(StatusCode::CREATED, &hold, None)

@@ -18,7 +18,7 @@ pub(crate) fn hold(
     checks::reason(&new.reason)?;
     let wrong = |why: &str| Err(AdminApiError::Hold(why.to_owned()));
     if state.legal_holds.iter().any(|hold| hold.name == new.name) {
-        return wrong("a hold of this name exists; choose another name");
+        return Err(name_taken());
     }
     let times = || new.from_us.iter().chain(&new.until_us);
     if !times().is_sorted_by(|from, until| from < until)
@@ -50,6 +50,10 @@ pub(crate) fn hold(
     };
     let actor = actor.to_owned();
     Ok(ExportCommand::HoldPut { actor, hold })
+}
+
+pub(crate) fn name_taken() -> AdminApiError {
+    AdminApiError::Hold("a hold of this name exists; choose another name".to_owned())
 }
 
 pub(crate) fn hold_config(hold: &LegalHold) -> HoldConfig {

@@ -8,19 +8,20 @@ use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
 
 use tollbook_api::{RoleChange, RoleHolder, RoleNew, RoleRotation};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_base::times;
 use tollbook_state::command::FurtherRole;
 use tollbook_state::command::StaffRole;
 use tollbook_state::command::{RoleAssignment, ToolCommand, TwoPersonMode};
-use tollbook_state::{CommandResult, State as ClusterState};
+use tollbook_state::{CommandResult, NamedObject, State as ClusterState};
 
 use super::operations;
-use crate::change::{checks, submit};
+use crate::change::{checks, precondition, submit};
 use crate::console::sessions::AdminCredential;
 use crate::web::guard::Actor;
 use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody, QueryParams};
+use crate::web::respond::{self, IfMatch, JsonBody, QueryParams};
 use crate::{AdminContext, servers};
 
 /// The role to assign, with its token if the actor may see it.
@@ -31,6 +32,10 @@ struct WantedRole {
     token: Option<String>,
 }
 
+fn object(user: &str) -> NamedObject {
+    NamedObject::new(ObjectKind::Role, user)
+}
+
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
     QueryParams(asked): QueryParams<PageParams>,
@@ -38,7 +43,12 @@ pub(crate) async fn list(
     paging::respond(&context, |state| {
         let roles = state.roles.after(asked.after().to_owned());
         let roles = roles.filter(|role| asked.finds([&role.user]));
-        asked.list(roles, |role| role.user.clone(), |role| Some(shown(state, role)))
+        let listed = |role: &RoleAssignment| {
+            // A role from SSO has no revision.
+            let revision = Some(state.revision_of(&object(&role.user))).filter(|it| *it > 0);
+            Some(RoleHolder { revision, ..shown(state, role) })
+        };
+        asked.list(roles, |role| role.user.clone(), |role| listed(role))
     })
 }
 
@@ -69,8 +79,10 @@ pub(crate) async fn change(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(user): Path<String>,
+    if_match: IfMatch,
     JsonBody(RoleChange { role, expires, servers, further_roles }): JsonBody<RoleChange>,
 ) -> Result<Response, AdminApiError> {
+    let context = precondition::check(&context, &if_match, &object(&user)).await?;
     let title = title(&user, role, &further_roles);
     let now = respond::now(&context);
     let expires = expires.map(|text| checks::expires(Some(&text), now)).transpose()?;
@@ -220,6 +232,7 @@ pub(crate) fn shown(state: &ClusterState, staff: &RoleAssignment) -> RoleHolder 
         from_sso: state.is_sso_role(&staff.user),
         further_roles: operations::texts(state.further_roles(&staff.user)),
         expires: times::time(staff.expires),
+        revision: None,
         token: None,
     }
 }

@@ -9,7 +9,9 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{CaptureChange, CaptureConfig, CaptureStatus, PlanItem};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_base::units::{read_duration, write_duration, write_size};
+use tollbook_state::NamedObject;
 use tollbook_state::State;
 use tollbook_state::command::Permission::{Administer, Read};
 use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, RELEASE_2_0};
@@ -17,12 +19,12 @@ use tollbook_state::limits::PAYLOAD_BYTES;
 
 use crate::AdminContext;
 use crate::change::keys::KeysNeeded;
-use crate::change::{checks, submit};
+use crate::change::{checks, precondition, submit};
 use crate::declarative::items::compared;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, IfMatch, JsonBody};
 use crate::web::route::{AdminRoute, get, put};
 
 const SECOND_US: u64 = 1_000_000;
@@ -44,6 +46,10 @@ pub(super) fn routes() -> Vec<AdminRoute> {
     ]
 }
 
+fn object() -> NamedObject {
+    NamedObject::new(ObjectKind::Capture, "")
+}
+
 async fn show(
     extract::State(context): extract::State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
@@ -55,17 +61,19 @@ async fn show(
             is_default_limit: setting.limit_bytes == CaptureSetting::REQUEST_LIMIT,
             retention_seconds: setting.retention_us / SECOND_US,
             has_captured: state.log.payload_file().is_some(),
+            revision: Some(state.revision_of(&object())),
         }
     });
-    respond::object(StatusCode::OK, &status, None)
+    respond::object(StatusCode::OK, &status, status.revision)
 }
 
 async fn change(
     extract::State(context): extract::State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    if_match: IfMatch,
     JsonBody(change): JsonBody<CaptureChange>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = Arc::new(precondition::check(&context, &if_match, &object()).await?);
     let (setting, keys) = context.replica.read(|state| checked(state, &change))?;
     submit::create_keys(&context, &admin, keys).await?;
     let actor = admin.0.clone();

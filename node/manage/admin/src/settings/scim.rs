@@ -12,21 +12,22 @@ use tollbook_api::{
     PlanItem, ScimConfig, ScimMappedGroup, ScimRefusedWrite, ScimStatus, ScimTokenIssued,
     ScimTokenNew,
 };
+use tollbook_audit::actions::ObjectKind;
 use tollbook_audit::{hex, unhex};
 use tollbook_base::times::time;
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_state::command::Permission::{Administer, Read};
 use tollbook_state::command::{ScimCommand, TokenHash, TwoPersonMode};
-use tollbook_state::{State, UserKey, limits};
+use tollbook_state::{NamedObject, State, UserKey, limits};
 
 use crate::AdminContext;
-use crate::change::submit;
+use crate::change::{precondition, submit};
 use crate::declarative::items::{compared, item, unknown, weakening};
 use crate::declarative::plan::Planner;
 use crate::policies::describe::{PolicyTexts, sso_policies};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, IfMatch, JsonBody};
 use crate::web::route::{AdminRoute, delete, get, post, put};
 
 /// Room for all the groups that can be mapped.
@@ -52,13 +53,18 @@ pub(super) fn routes() -> Vec<AdminRoute> {
     ]
 }
 
+fn object() -> NamedObject {
+    NamedObject::new(ObjectKind::Scim, "")
+}
+
 async fn show(
     extract::State(context): extract::State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
     let url = context.broker.sso.url.as_ref();
     let url = url.map(|url| format!("{url}/scim/v2"));
     let status = respond::blocking(move || context.replica.read(|state| status(state, url)));
-    respond::object(StatusCode::OK, &status.await?, None)
+    let status = status.await?;
+    respond::object(StatusCode::OK, &status, status.revision)
 }
 
 fn status(state: &State, url: Option<String>) -> ScimStatus {
@@ -90,6 +96,7 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
         provisioned_groups: state.scim.groups().count(),
         groups: mapped.collect(),
         refused: refused.collect(),
+        revision: Some(state.revision_of(&object())),
         not_provisioned: state
             .unprovisioned_users(state.now())
             .into_iter()
@@ -101,9 +108,10 @@ fn status(state: &State, url: Option<String>) -> ScimStatus {
 async fn change(
     extract::State(context): extract::State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    if_match: IfMatch,
     JsonBody(new): JsonBody<ScimConfig, SETTING_BYTES_MAX>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = Arc::new(precondition::check(&context, &if_match, &object()).await?);
     let has_listener = context.broker.sso.url.is_some();
     let replica = &context.replica;
     if let Some(put) = replica.read(|state| command(state, &admin.0, &new, has_listener))? {

@@ -9,22 +9,23 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use tollbook_api as api;
+use tollbook_audit::actions::ObjectKind;
 use tollbook_base::times::time;
 use tollbook_identity::oauth::provider::Provider;
 use tollbook_identity::oauth::rules::Rules;
 use tollbook_oauth::error::OAuthError;
 use tollbook_state::command::{OAuthCommand, SignInEnd, SignInId};
 use tollbook_state::errors::TeamFault;
-use tollbook_state::{CommandResult, SignIn, State as ClusterState, limits};
+use tollbook_state::{CommandResult, NamedObject, SignIn, State as ClusterState, limits};
 
 use super::operations;
 use crate::change::keys::KeysNeeded;
-use crate::change::submit;
+use crate::change::{precondition, submit};
 use crate::policies::fit::{GivenPolicy, Unlisted, check_grants};
 use crate::web::guard::Actor;
 use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, QueryParams};
+use crate::web::respond::{self, IfMatch, QueryParams};
 use crate::{AdminContext, policies, servers, users};
 
 pub(crate) async fn show(
@@ -34,11 +35,11 @@ pub(crate) async fn show(
 }
 
 fn shown_rules(context: &AdminContext, warnings: Vec<String>) -> Result<Response, AdminApiError> {
-    let row =
-        context.replica.read(|state| state.sso_rules.get().cloned()).ok_or(OAuthError::NoRules)?;
     let team = context.replica.team();
-    let (document, parts) =
-        context.replica.read(|state| (operations::document(state, team), state.sso_rules.parts()));
+    let (row, document, parts) = context.replica.read(|state| {
+        let row = state.sso_rules.get().cloned().ok_or(OAuthError::NoRules)?;
+        Ok::<_, AdminApiError>((row, operations::document(state, team), state.sso_rules.parts()))
+    })?;
     let shown = api::ActiveSsoRules {
         warnings,
         revision: row.revision,
@@ -56,6 +57,7 @@ fn shown_rules(context: &AdminContext, warnings: Vec<String>) -> Result<Response
 pub(crate) async fn apply(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    if_match: IfMatch,
     unlisted: Unlisted,
     request: Request,
 ) -> Result<Response, AdminApiError> {
@@ -64,7 +66,9 @@ pub(crate) async fn apply(
     let broker = &context.broker;
     broker.sso.url.as_ref().ok_or(AdminApiError::SsoOff)?;
     let text = str::from_utf8(&body).map_err(|_| AdminApiError::Utf8)?;
-    respond::catch_up(&context).await?;
+    let object = NamedObject::new(ObjectKind::SsoRules, context.replica.team().unwrap_or_default());
+    let revision = |state: &ClusterState| state.sso_rules.get().map_or(0, |rules| rules.revision);
+    let context = precondition::check_against(&context, &if_match, &object, revision).await?;
     let (put, rules) = context.replica.read(|state| {
         let (put, rules) = operations::put(state, &admin.0, context.replica.team(), text)?;
         let limited = rules.team_groups.iter().flatten().map(|(team, _)| &**team);

@@ -12,7 +12,7 @@ use tollbook_state::command::TeamCommand;
 
 use super::{describe, operations};
 use crate::AdminContext;
-use crate::change::{effects, submit};
+use crate::change::{effects, precondition, submit};
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
@@ -33,8 +33,7 @@ pub(super) async fn put(
     if_match: respond::IfMatch,
     JsonBody(config): JsonBody<TeamConfig>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
-    if_match.check_existence(context.replica.read(|state| state.teams.contains(&name)))?;
+    let context = precondition::check(&context, &if_match, &operations::object(&name)).await?;
     let (put, reach) = context.replica.read(|state| {
         let reach = operations::with_settings(state.access.team_reach(&name), &config);
         let put = operations::put(&admin.0, &name, &config)?;
@@ -45,7 +44,8 @@ pub(super) async fn put(
         Some(reach) => submit::commit_all(&context, &admin, title, &[put, reach]).await?,
         None => submit::commit(&context, &admin, title, &put).await?,
     })?;
-    respond::object(StatusCode::OK, &shown(&context, &name)?, None)
+    let team = shown(&context, &name)?;
+    respond::object(StatusCode::OK, &team, team.revision)
 }
 
 pub(super) async fn remove(

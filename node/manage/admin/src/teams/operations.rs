@@ -1,13 +1,14 @@
 //! Operations on teams.
 
 use tollbook_api::{Team, TeamConfig, TeamMove};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_control::inherited::{self, InheritedReach};
 use tollbook_state::command::{
     AccessCommand, Command, GuardrailScope, RELEASE_2_0, ReachOrigin, TeamCapture, TeamCommand,
     TeamObject, TeamReach,
 };
 use tollbook_state::errors::TeamFault;
-use tollbook_state::{State, is_name_of_team, is_team_name};
+use tollbook_state::{NamedObject, State, is_name_of_team, is_team_name};
 
 use crate::change::checks::{self, listed};
 use crate::web::problem::AdminApiError;
@@ -16,6 +17,10 @@ use crate::{policies, servers};
 
 pub(crate) fn unknown(name: &str) -> AdminApiError {
     AdminApiError::TeamUnknown(checks::shortened(name))
+}
+
+pub(crate) fn object(name: &str) -> NamedObject {
+    NamedObject::new(ObjectKind::Team, name)
 }
 
 pub(crate) fn check_exists(state: &State, name: &str) -> Result<(), AdminApiError> {
@@ -90,6 +95,7 @@ pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {
     let mut team = Team {
         name: name.to_owned(),
         description: description.clone(),
+        revision: Some(state.revision_of(&object(name))),
         groups: match state.sso_rules.groups_of_team(name) {
             None if reach.has_all_users => vec!["*".to_owned()],
             listed => listed.unwrap_or_default().to_vec(),

@@ -284,6 +284,14 @@ pub(crate) enum AdminApiError {
         "the object has changed since it was read, and is at revision {revision}; load it again"
     )]
     PreconditionFailed { revision: u64 },
+    #[error("an object of this name exists already; choose another name, or change that object")]
+    AlreadyExists,
+    /// For an object whose revisions are no count, and so would tell the user nothing.
+    #[error(
+        "someone has changed or removed the object since it was read; load it again, then repeat \
+         the change"
+    )]
+    Changed,
     #[error(
         "stdio servers are disabled on this node; set `[stdio] mode = \"confined\"` in each node's \
          `tollbook.toml` and restart it"
@@ -541,6 +549,7 @@ pub(crate) fn put(
     match result {
         CommandResult::Put { revision, changed } => Ok((revision, changed)),
         CommandResult::Conflict { revision } => Err(match held_to {
+            Some(0) => AdminApiError::AlreadyExists,
             Some(_) => AdminApiError::PreconditionFailed { revision },
             None => AdminApiError::Conflict { revision },
         }),
@@ -555,6 +564,8 @@ pub(crate) fn put(
         CommandResult::NotDecided(why) => Err(AdminApiError::NotDecided(why)),
         CommandResult::NotFound => Err(unknown(name.to_owned())),
         CommandResult::Rejected(Rejection::Team(fault)) => Err(AdminApiError::TeamRule(fault)),
+        CommandResult::Rejected(Rejection::Exists) => Err(AdminApiError::AlreadyExists),
+        CommandResult::Rejected(Rejection::Changed) => Err(AdminApiError::Changed),
         CommandResult::Rejected(rejection) => Err(AdminApiError::Rejected(rejection)),
         other @ (CommandResult::Admitted(_)
         | CommandResult::Denied(_)

@@ -194,13 +194,13 @@ impl IfMatch {
             Self::Absent => Ok(None),
             Self::Any if revision > 0 => Ok(None),
             Self::OneOf(wanted) if wanted.contains(&revision) => Ok(Some(revision)),
+            Self::OneOf(_) if self.only_creates() => Err(AdminApiError::AlreadyExists),
             Self::Any | Self::OneOf(_) => Err(AdminApiError::PreconditionFailed { revision }),
         }
     }
 
-    /// For an object without revisions, which counts as being at revision 1 while it exists.
-    pub(crate) fn check_existence(&self, exists: bool) -> Result<(), AdminApiError> {
-        self.check(exists.into()).map(drop)
+    pub(crate) fn only_creates(&self) -> bool {
+        matches!(self, Self::OneOf(wanted) if *wanted == [0])
     }
 }
 

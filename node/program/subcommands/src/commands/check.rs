@@ -110,7 +110,7 @@ pub(super) fn run(command: CheckSubcommand, output: Output) -> Result<Exit, Fail
                 return Err(Failure::Argument { name: "NAME", found: options.name, wanted });
             }
             let config = options.applied_to(CheckConfig::default())?;
-            show(&client.send(Method::PUT, &[ROUTE, &options.name], &config)?, output)?;
+            show(&client.create(&[ROUTE, &options.name], &config)?, output)?;
             note(&format!("next: tollbook check test {} --good FILE --bad FILE", options.name));
         }
         CheckSubcommand::Set { mut options, without } => {

@@ -140,7 +140,12 @@ fn add(args: DestinationAddArgs, output: Output) -> Result<(), Failure> {
         key: args.key,
         skip_existing: args.skip_existing,
     };
-    let added: DestinationStatus = client.send(Method::PUT, &[ROUTE, &args.name], &config)?;
+    let path = [ROUTE, &args.name];
+    let added: DestinationStatus = if args.replace {
+        client.send(Method::PUT, &path, &config)?
+    } else {
+        client.create(&path, &config)?
+    };
     if output != Output::Table {
         return out::json(&added);
     }

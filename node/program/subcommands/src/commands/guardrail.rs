@@ -110,7 +110,8 @@ fn attach(asked: GuardrailArgs, unlisted: bool, output: Output) -> Result<(), Fa
 fn detach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {
     let client = asked.node.client()?;
     let policy = &asked.policy;
-    let mut left = find(&client, policy)?.ok_or_else(|| not_attached(policy, ""))?.applies_to;
+    let AttachedGuardrail { applies_to: mut left, revision, .. } =
+        find(&client, policy)?.ok_or_else(|| not_attached(policy, ""))?;
     let is_everywhere = !asked.all && asked.teams.is_empty() && asked.servers.is_empty();
     if asked.all && !std::mem::take(&mut left.all) {
         return Err(not_attached(policy, " to all servers"));
@@ -124,8 +125,8 @@ fn detach(asked: GuardrailArgs, output: Output) -> Result<(), Failure> {
     }
     let path = ["guardrails", policy];
     let detached = match is_everywhere || left == GuardrailConfig::default() {
-        true => client.delete(&path)?,
-        false => client.send(Method::PUT, &path, &left)?,
+        true => client.delete_if(&path, revision)?,
+        false => client.send_if(Method::PUT, &path, revision, &left)?,
     };
     print(&detached, output)?;
     if !left.all || is_everywhere {

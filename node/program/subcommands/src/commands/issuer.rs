@@ -117,7 +117,7 @@ pub(super) fn run(command: IssuerSubcommand, output: Output) -> Result<Exit, Fai
                 return Err(invalid("NAME", options.name, wanted));
             }
             let config = options.applied_to(IssuerConfig::default())?;
-            let added = client.send(Method::PUT, &[ROUTE, &options.name], &config)?;
+            let added = client.create(&[ROUTE, &options.name], &config)?;
             show(&added, output)?;
         }
         IssuerSubcommand::Set { mut options, remove_subject, discovery } => {

@@ -85,7 +85,7 @@ fn configure(
     removed: &[String],
 ) -> Result<ScimStatus, Failure> {
     let client = node.client()?;
-    let mut groups = client.get::<ScimStatus>(&["scim"])?.groups;
+    let ScimStatus { mut groups, revision, .. } = client.get(&["scim"])?;
     for group in removed {
         let mut names = groups.iter().map(|it| &it.display_name);
         let at = names.position(|it| UserKey::matches(it, group));
@@ -102,7 +102,7 @@ fn configure(
         config.groups.retain(|it, _| !UserKey::matches(it, group));
         config.groups.insert(group.to_owned(), name.to_owned());
     }
-    Ok(client.send(Method::PUT, &["scim"], &config)?)
+    Ok(client.send_if(Method::PUT, &["scim"], revision, &config)?)
 }
 
 fn token(args: ScimTokenArgs, output: Output) -> Result<(), Failure> {

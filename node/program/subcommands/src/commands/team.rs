@@ -82,10 +82,11 @@ pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failu
         TeamSubcommand::Add { name, description, capture, approves_guardrails, node } => {
             let client = node.client()?;
             let all: Vec<Team> = client.get(&["teams"])?;
-            let present = all.into_iter().find(|team| team.name == name).map(|it| it.description);
-            let description = description.or(present).unwrap_or_default();
+            let present = all.into_iter().find(|team| team.name == name);
+            let revision = present.as_ref().map_or(Some(0), |team| team.revision);
+            let description = description.or(present.map(|it| it.description)).unwrap_or_default();
             let config = TeamConfig { description, capture, approves_guardrails };
-            let team: Team = client.send(Method::PUT, &["teams", &name], &config)?;
+            let team: Team = client.send_if(Method::PUT, &["teams", &name], revision, &config)?;
             out::object(
                 output,
                 &team,

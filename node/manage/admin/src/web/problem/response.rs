@@ -120,7 +120,9 @@ impl AdminApiError {
             Self::NoAcceptedTools { .. } => ("TB-ADMIN-NO-TOOLS", S::CONFLICT),
             Self::Unwritable(_) => ("TB-POLICY-WRITE", S::CONFLICT),
             Self::PreconditionInvalid => ("TB-ADMIN-IF-MATCH", S::BAD_REQUEST),
-            Self::PreconditionFailed { .. } => ("TB-ADMIN-REVISION", S::PRECONDITION_FAILED),
+            Self::PreconditionFailed { .. } | Self::AlreadyExists | Self::Changed => {
+                ("TB-ADMIN-REVISION", S::PRECONDITION_FAILED)
+            }
             Self::StdioOff => ("TB-ADMIN-PROGRAMS-OFF", S::CONFLICT),
             Self::StdioRefused(_) => ("TB-ADMIN-SANDBOX", S::CONFLICT),
             Self::Query { .. } => ("TB-ADMIN-QUERY", S::BAD_REQUEST),

@@ -61,7 +61,7 @@ pub(super) fn run(args: CaptureArgs, output: Output) -> Result<Exit, Failure> {
         return Err(failure(Exit::Usage, CaptureUnconfirmed(written(seconds))));
     }
     if change != CaptureChange::default() {
-        status = client.send(Method::PUT, &ROUTE, &change)?;
+        status = client.send_if(Method::PUT, &ROUTE, status.revision, &change)?;
     }
     let origin = if status.is_default_limit { " (the limit on a request)" } else { "" };
     let rows = [

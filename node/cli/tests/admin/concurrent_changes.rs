@@ -1,0 +1,160 @@
+//! Of several simultaneous changes to one object, none overwrites another unnoticed.
+
+use serde_json::{Value, json};
+
+use tollbook_kit::{Node, assert_has};
+
+use crate::grants::{ask, with_grant};
+use crate::oauth::fixture::SsoFixture;
+
+/// Calls `one` with the numbers from 0, on enough threads for the calls to overlap.
+fn at_once<T: Send>(one: impl Fn(usize) -> T + Sync) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let one = &one;
+        let threads: Vec<_> = (0..12).map(|number| scope.spawn(move || one(number))).collect();
+        let joined = threads.into_iter().map(|thread| thread.join().unwrap());
+        joined.collect()
+    })
+}
+
+fn numbered(body: &str, number: usize) -> String {
+    body.replace('%', &number.to_string())
+}
+
+/// Sends a request several times at once. `%` in the body becomes the request's number.
+fn race(node: &Node, line: &str, tag: &str, body: &str) -> Vec<(u16, Value)> {
+    at_once(|number| ask(node, line, tag, &numbered(body, number)))
+}
+
+/// The number of the one request that succeeded. All others must have this status and text.
+#[track_caller]
+fn winner(answers: &[(u16, Value)], refused: u16, text: &str) -> usize {
+    let won = Vec::from_iter((0..answers.len()).filter(|number| answers[*number].0 < 300));
+    assert_eq!(won.len(), 1, "{answers:?}");
+    for (status, problem) in answers.iter().filter(|(status, _)| *status >= 300) {
+        assert_eq!(*status, refused, "{problem}");
+        assert_has(problem["detail"].as_str().unwrap(), text);
+    }
+    won[0]
+}
+
+#[test]
+fn one_concurrent_change_wins_and_the_others_get_a_conflict() {
+    let (node, _) = with_grant();
+    let won = |answers: &[(u16, Value)], status: u16, lost: u16, code: &str| {
+        let mut others = answers.iter().filter(|(found, _)| *found != status);
+        assert_eq!(others.clone().count(), answers.len() - 1, "{answers:?}");
+        assert!(
+            others.all(|(found, problem)| *found == lost && problem["code"] == code),
+            "{answers:?}"
+        );
+    };
+    let first = "if-match: \"1\"\r\n";
+    let moved = r#"{"name":"s","url":"http://127.0.0.1:10/"}"#;
+    let answers = race(&node, "PUT /api/v1/servers/s", first, moved);
+    won(&answers, 200, 412, "TB-ADMIN-REVISION");
+    let told = |(_, problem): &&(u16, Value)| {
+        let detail = problem["detail"].as_str().unwrap_or_default();
+        detail.contains("revision 2")
+    };
+    assert_eq!(answers.iter().filter(told).count(), answers.len() - 1);
+    let rotate = "POST /api/v1/grants/g/rotate";
+    won(&race(&node, rotate, first, "{}"), 200, 412, "TB-ADMIN-REVISION");
+    let new = r#"{"name":"h","server":"s"}"#;
+    let answers = race(&node, "POST /api/v1/grants", "", new);
+    won(&answers, 201, 409, "TB-ADMIN-GRANT-TAKEN");
+    let new = r#"{"name":"t","url":"http://127.0.0.1:10/"}"#;
+    let answers = race(&node, "POST /api/v1/servers", "", new);
+    won(&answers, 201, 409, "TB-ADMIN-SERVER-TAKEN");
+    assert_eq!(node.json(&["grant", "show", "g"])["revision"], 2);
+    assert_eq!(node.json(&["grant", "list"]).as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn one_concurrent_creation_succeeds_and_is_stored() {
+    let node = Node::start();
+    let only_new = "if-match: \"0\"\r\n";
+    let cases = [
+        ("PUT", "teams", "/red", r#"{"description":"d%"}"#, 412),
+        ("PUT", "teams", "/blue", r#"{"description":"e%","capture":"omit"}"#, 412),
+        ("PUT", "destinations", "/siem", r#"{"type":"http","url":"http://127.0.0.1:9/%"}"#, 412),
+        ("POST", "audit/holds", "", r#"{"name":"case","reason":"r%"}"#, 400),
+    ];
+    for (method, list, name, body, refused) in cases {
+        let answers = race(&node, &format!("{method} /api/v1/{list}{name}"), only_new, body);
+        let sent = numbered(body, winner(&answers, refused, "of this name exists"));
+        let (_, stored) = ask(&node, &format!("GET /api/v1/{list}"), "", "");
+        for (field, value) in serde_json::from_str::<Value>(&sent).unwrap().as_object().unwrap() {
+            assert_has(&stored.to_string(), &format!("\"{field}\":{value}"));
+        }
+    }
+}
+
+#[test]
+fn one_concurrent_change_of_a_setting_succeeds_through_any_node() {
+    let sso = SsoFixture::start(3, "");
+    sso.admin(&["team", "add", "red"]);
+    sso.admin(&["role", "add", "ann", "--role", "reader"]);
+    sso.admin(&["guardrail", "attach", "all", "--all"]);
+    let grants = json!([{ "server": "shop", "policy": "all", "groups": ["group-%"] }]);
+    let rules = sso.rules(&json!({ "grants": grants })).to_string();
+    // Where the revision is read, where the change goes, the change, and what is then stored.
+    let cases = [
+        ("teams", "/red", r#"{"description":"d%"}"#, r#""d%""#),
+        ("admins", "/ann", r#"{"role":"auditor"}"#, r#""auditor""#),
+        ("guardrails", "/all", r#"{"servers":["shop"]}"#, r#"["shop"]"#),
+        ("audit/capture", "", r#"{"retention_seconds":7000%}"#, ":7000%"),
+        ("scim", "", r#"{"enabled":true,"groups":{"G%":"staff"}}"#, r#""G%""#),
+        ("sign-in", "", &rules, r#""group-%""#),
+    ];
+    for (route, name, body, stored) in cases {
+        let read = |node| ask(node, &format!("GET /api/v1/{route}"), "", "").1;
+        let shown = read(&sso.nodes[0]);
+        let tag = format!("if-match: \"{}\"\r\n", shown.get(0).unwrap_or(&shown)["revision"]);
+        let line = format!("PUT /api/v1/{route}{name}");
+        let answers =
+            at_once(|number| ask(&sso.nodes[number % 3], &line, &tag, &numbered(body, number)));
+        let number = winner(&answers, 412, "since it was read");
+        assert_has(&read(&sso.nodes[number % 3]).to_string(), &numbered(stored, number));
+    }
+}
+
+#[test]
+fn one_concurrent_add_command_succeeds_and_is_stored() {
+    let node = Node::start();
+    let commands: [(&str, &[&str]); 3] = [
+        ("destination", &["--type", "http", "--url"]),
+        ("check", &["--url"]),
+        ("issuer", &["--audience", "tollbook", "--issuer"]),
+    ];
+    for (kind, flags) in commands {
+        let url = |number: usize| format!("https://127.0.0.1:9/{number}/x");
+        let outputs =
+            at_once(|number| node.run(&[&[kind, "add", "one"], flags, &[&url(number)]].concat()));
+        let won = Vec::from_iter((0..outputs.len()).filter(|it| outputs[*it].status.success()));
+        assert_eq!(won.len(), 1, "{outputs:?}");
+        assert_has(&node.json(&[kind, "list"]).to_string(), &url(won[0]));
+    }
+}
+
+#[test]
+fn a_command_that_edits_a_list_succeeds_only_if_its_edit_is_kept() {
+    let sso = SsoFixture::start(1, "");
+    let node = &sso.nodes[0];
+    let name = |number: usize| format!("t{number}x");
+    for number in 0..12 {
+        node.json(&["team", "add", &name(number)]);
+        node.json(&["guardrail", "attach", "all", "--teams", &name(number)]);
+    }
+    let has_succeeded = at_once(|number| {
+        let mapped = node.run(&["scim", "enable", "--group", &name(number)]);
+        let detached = node.run(&["guardrail", "detach", "all", "--teams", &name(number)]);
+        [mapped, detached].map(|output| output.status.success())
+    });
+    let groups = node.json(&["scim", "show"])["groups"].to_string();
+    let places = node.json(&["guardrail", "list"]).to_string();
+    for (number, [is_mapped, is_detached]) in has_succeeded.into_iter().enumerate() {
+        assert_eq!(groups.contains(&name(number)), is_mapped, "{groups}");
+        assert_eq!(places.contains(&name(number)), !is_detached, "{places}");
+    }
+}
