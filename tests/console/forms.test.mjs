@@ -238,27 +238,28 @@ test("a stale form overwrites nothing, and keeps what was typed", async () => {
   for (const line of [
     `policy apply fence ${allow}`,
     "guardrail attach fence --server shop",
-    "team add red",
+    "team add zebra",
     "role add dora --role reader",
   ])
     await fixture.command(line);
   /** The page, the form's row, what is typed, another user's change, and how that is read.
    * @type {[string, string, Record<string, string>, string, string][]} */
   const cases = [
-    ["teams", "red", { "Payload capture": "any" }, "team add red --description new", "team list"],
+    ["teams", "zebra", { "Payload capture": "any" }, "team add zebra --capture omit", "team list"],
     ["roles", "dora", { Role: "auditor" }, "role set dora --role approver", "role list"],
     ["settings", "Payload capture", { Capture: "none" }, "audit capture all", "audit capture"],
     [
       "policies",
       "fence",
-      { Teams: "red" },
+      { Teams: "zebra" },
       "guardrail attach fence --server crm",
       "guardrail list",
     ],
   ];
   for (const [view, row, typed, change, read] of cases) {
     await go(page, view);
-    const button = buttonAt(page, row, "Change");
+    const has = page.getByRole("button", { name: "Change", exact: true });
+    const button = page.locator("tr, section").filter({ hasText: row, has }).last().locator(has);
     await button.waitFor();
     await fixture.command(change);
     const stored = await json(read);

@@ -11,11 +11,10 @@ use http::StatusCode;
 use tollbook_api::{CaptureChange, CaptureConfig, CaptureStatus, PlanItem};
 use tollbook_audit::actions::ObjectKind;
 use tollbook_base::units::{read_duration, write_duration, write_size};
-use tollbook_state::NamedObject;
-use tollbook_state::State;
 use tollbook_state::command::Permission::{Administer, Read};
 use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, RELEASE_2_0};
 use tollbook_state::limits::PAYLOAD_BYTES;
+use tollbook_state::{NamedObject, State};
 
 use crate::AdminContext;
 use crate::change::keys::KeysNeeded;

@@ -44,6 +44,8 @@ pub(super) async fn put(
         Some(reach) => submit::commit_all(&context, &admin, title, &[put, reach]).await?,
         None => submit::commit(&context, &admin, title, &put).await?,
     })?;
+    // The next command may read the revision from another node.
+    context.probe.wait_until_applied().await;
     let team = shown(&context, &name)?;
     respond::object(StatusCode::OK, &team, team.revision)
 }
@@ -60,6 +62,7 @@ pub(super) async fn remove(
     let command = TeamCommand::Remove { actor: admin.0.clone(), name }.into();
     team.warnings = effects::of_command(&context, &command);
     problem::done(submit::commit(&context, &admin, title, &command).await?)?;
+    context.probe.wait_until_applied().await;
     respond::object(StatusCode::OK, &team, None)
 }
 
