@@ -235,41 +235,47 @@ test("pending calls appear by themselves, and Cancel stops a batch", async () =>
 
 test("a stale form overwrites nothing, and keeps what was typed", async () => {
   const allow = fixture.file("open.json", JSON.stringify({ version: "1", default: "allow" }));
+  const sink = "destination add sink --type http --replace --url http://127.0.0.1:9/";
   for (const line of [
     `policy apply fence ${allow}`,
     "guardrail attach fence --server shop",
     "team add zebra",
     "role add dora --role reader",
+    "audit hold add case-1 --reason old",
+    sink,
   ])
     await fixture.command(line);
-  /** The page, the form's row, what is typed, another user's change, and how that is read.
-   * @type {[string, string, Record<string, string>, string, string][]} */
+  /** The page, the row and its button, another user's change, and what is typed.
+   * @type {[string, string, string, string, Record<string, string>?][]} */
   const cases = [
-    ["teams", "zebra", { "Payload capture": "any" }, "team add zebra --capture omit", "team list"],
-    ["roles", "dora", { Role: "auditor" }, "role set dora --role approver", "role list"],
-    ["settings", "Payload capture", { Capture: "none" }, "audit capture all", "audit capture"],
-    [
-      "policies",
-      "fence",
-      { Teams: "zebra" },
-      "guardrail attach fence --server crm",
-      "guardrail list",
-    ],
+    ["teams", "zebra", "Change", "team add zebra --capture omit", { "Payload capture": "any" }],
+    ["teams", "zebra", "Remove", "team add zebra --description new"],
+    ["roles", "dora", "Change", "role set dora --role approver", { Role: "auditor" }],
+    ["roles", "dora", "Remove", "role set dora --role auditor"],
+    ["settings", "Payload capture", "Change", "audit capture all", { Capture: "none" }],
+    ["settings", "Records are kept", "Change", "audit retention 900d --yes", { Keep: "30d" }],
+    ["settings", "case-1", "Release", "audit hold add case-2 --reason new"],
+    ["settings", "sink", "Remove", `${sink}new`],
+    ["policies", "fence", "Change", "guardrail attach fence --server crm", { Teams: "zebra" }],
+    ["policies", "fence", "Detach", "guardrail attach fence --all"],
   ];
-  for (const [view, row, typed, change, read] of cases) {
+  const changes = async () =>
+    (await fixture.command("audit search --kind admin --output jsonl")).match(/"action":"\w+"/g);
+  for (const [view, row, name, change, typed = {}] of cases) {
+    await go(page, "overview");
     await go(page, view);
-    const has = page.getByRole("button", { name: "Change", exact: true });
+    const has = page.getByRole("button", { name, exact: true });
     const button = page.locator("tr, section").filter({ hasText: row, has }).last().locator(has);
     await button.waitFor();
     await fixture.command(change);
-    const stored = await json(read);
+    const recorded = await changes();
     await submit(page, button, typed);
     await sees(page, "Someone has changed this since the page was loaded");
     for (const [label, value] of Object.entries(typed)) {
       const input = page.locator("dialog[open]").getByLabel(new RegExp(`^${label}`));
       assert.equal(await input.first().inputValue(), value);
     }
-    assert.deepEqual(await json(read), stored);
+    assert.deepEqual(await changes(), recorded);
     await press(page, "Cancel");
   }
 });

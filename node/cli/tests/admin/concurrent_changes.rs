@@ -26,6 +26,22 @@ fn race(node: &Node, line: &str, tag: &str, body: &str) -> Vec<(u16, Value)> {
     at_once(|number| ask(node, line, tag, &numbered(body, number)))
 }
 
+/// The `If-Match` line for a route's `ETag`, or else for the first object of its list.
+fn precondition(node: &Node, route: &str) -> String {
+    let (_, head, body) = node.send(format!(
+        "GET /api/v1/{route} HTTP/1.1\r\nconnection: close\r\nhost: 127.0.0.1\r\n\
+         authorization: Bearer {}\r\n\r\n",
+        node.token()
+    ));
+    match head.lines().find_map(|line| line.strip_prefix("etag: ")) {
+        Some(tag) => format!("if-match: {tag}\r\n"),
+        None => {
+            let list: Value = serde_json::from_str(&body).unwrap();
+            format!("if-match: \"{}\"\r\n", list[0]["revision"].as_u64().unwrap())
+        }
+    }
+}
+
 /// The number of the one request that succeeded. All others must have this status and text.
 #[track_caller]
 fn winner(answers: &[(u16, Value)], refused: u16, text: &str) -> usize {
@@ -109,13 +125,70 @@ fn one_concurrent_change_of_a_setting_succeeds_through_any_node() {
     ];
     for (route, name, body, stored) in cases {
         let read = |node| ask(node, &format!("GET /api/v1/{route}"), "", "").1;
-        let shown = read(&sso.nodes[0]);
-        let tag = format!("if-match: \"{}\"\r\n", shown.get(0).unwrap_or(&shown)["revision"]);
+        let tag = precondition(&sso.nodes[0], route);
         let line = format!("PUT /api/v1/{route}{name}");
         let answers =
             at_once(|number| ask(&sso.nodes[number % 3], &line, &tag, &numbered(body, number)));
         let number = winner(&answers, 412, "since it was read");
         assert_has(&read(&sso.nodes[number % 3]).to_string(), &numbered(stored, number));
+    }
+}
+
+#[test]
+fn a_removal_or_a_retention_from_an_outdated_read_changes_nothing() {
+    let (node, _) = with_grant();
+    let run = |line: &str| node.json(&Vec::from_iter(line.split(' ')));
+    let destination = "destination add x --type http --replace --url http://127.0.0.1:9/";
+    let issuer = "issuer add x --audience a --issuer https://127.0.0.1:9/";
+    // The route that is read, the commands before and after the read, and the outdated request.
+    let cases = [
+        ("teams", "team add x", "team add x --description new", "DELETE teams/x"),
+        ("admins", "role add x --role reader", "role set x --role auditor", "DELETE admins/x"),
+        (
+            "guardrails",
+            "guardrail attach p --teams x",
+            "guardrail attach p --server s",
+            "DELETE guardrails/p",
+        ),
+        ("destinations", destination, &format!("{destination}new"), "DELETE destinations/x"),
+        (
+            "checks",
+            "check add x --url https://127.0.0.1:9/",
+            "check set x --check-timeout 9s",
+            "DELETE checks/x",
+        ),
+        ("issuers", issuer, "issuer set x --audience b", "DELETE issuers/x"),
+        (
+            "audit/holds",
+            "audit hold add x --reason old",
+            "audit hold remove x; audit hold add x --reason new",
+            "DELETE audit/holds/x",
+        ),
+        (
+            "audit/retention",
+            "audit retention 900d --yes",
+            "audit retention forever",
+            "PUT audit/retention",
+        ),
+    ];
+    for (route, before, after, request) in cases {
+        run(before);
+        let outdated = precondition(&node, route);
+        for line in after.split("; ") {
+            run(line);
+        }
+        let current = precondition(&node, route);
+        let body = if request.starts_with("PUT") { r#"{"retention":"900d"}"# } else { "" };
+        let (status, problem) = ask(&node, &request.replace(' ', " /api/v1/"), &outdated, body);
+        assert_eq!((status, &problem["code"]), (412, &json!("TB-ADMIN-REVISION")), "{route}");
+        assert_eq!(precondition(&node, route), current);
+    }
+    // In reverse, because the guardrail refers to the team.
+    for (route, _, _, request) in cases.into_iter().rev() {
+        let body = if request.starts_with("PUT") { r#"{"retention":"900d"}"# } else { "" };
+        let line = request.replace(' ', " /api/v1/");
+        let (status, answer) = ask(&node, &line, &precondition(&node, route), body);
+        assert_eq!(status, 200, "{answer}");
     }
 }
 

@@ -57,7 +57,7 @@ export const pageUser = {};
 async function send(path, options = {}) {
   const { body, method = body === undefined ? "GET" : "POST", revision, signal } = options;
   const headers = new Headers({ "Content-Type": "application/json" });
-  if (revision !== undefined) headers.set("If-Match", `"${revision}"`);
+  if (typeof revision === "number") headers.set("If-Match", `"${revision}"`);
   if (sessionStorage.team && isConsole) headers.set("Tollbook-Team", sessionStorage.team);
   if (pageUser.name !== undefined && path !== "session")
     headers.set("Tollbook-User", encodeURIComponent(pageUser.name));
@@ -100,6 +100,10 @@ export const request = send;
 export const myApi = sendAndParse;
 /** @type {Routes.RawClient<Routes.MyAccessRoutes>} */
 export const myRequest = send;
+
+/** The revision in a response's `ETag`. A proxy may have marked that as weak.
+ * @type {(response: {headers: Headers}) => number} */
+export const revisionOf = ({ headers }) => Number(headers.get("ETag")?.match(/\d+/)?.[0]);
 
 /** Reads several routes with the same options.
  * @type {(options: Routes.ReadOptions) => Routes.Reader} */

@@ -65,7 +65,8 @@ function changeButtons({ name, revision, settings }) {
       title: `Remove ${name}?`,
       label: "Remove check",
       words: () => ["check", "remove", name],
-      run: () => api(path("checks", name), { method: "DELETE" }).then(() => refresh("Removed.")),
+      run: () =>
+        api(path("checks", name), { method: "DELETE", revision }).then(() => refresh("Removed.")),
     })),
   ];
 }

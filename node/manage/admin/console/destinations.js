@@ -107,7 +107,7 @@ function addDialog() {
 }
 
 /** @type {(destination: Api["DestinationStatus"]) => Child} */
-const changeButtons = ({ name, settings }) => [
+const changeButtons = ({ name, settings, revision }) => [
   NOTIFYING.includes(settings.type) &&
     dialogButton("Test", "", () => ({
       title: `Test ${name}`,
@@ -126,7 +126,7 @@ const changeButtons = ({ name, settings }) => [
     label: "Remove destination",
     words: () => ["destination", "remove", name],
     run: () =>
-      api(path("destinations", name), { method: "DELETE" }).then(() =>
+      api(path("destinations", name), { method: "DELETE", revision }).then(() =>
         refresh("Destination removed."),
       ),
   })),

@@ -129,14 +129,14 @@ const attachButton = (old) =>
   });
 
 /** @type {(guardrail: Api["AttachedGuardrail"]) => Child} */
-const detachButton = ({ policy }) =>
+const detachButton = ({ policy, revision }) =>
   dialogButton("Detach", "danger", () => ({
     title: `Detach ${policy} everywhere?`,
     about: line("This widens access: calls that only this guardrail stops will pass."),
     label: "Detach guardrail",
     words: () => ["guardrail", "detach", policy],
     run: () =>
-      api(path("guardrails", policy), { method: "DELETE" }).then(() =>
+      api(path("guardrails", policy), { method: "DELETE", revision }).then(() =>
         refresh("Guardrail detached."),
       ),
   }));

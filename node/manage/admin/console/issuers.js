@@ -122,7 +122,9 @@ function changeButtons({ name, revision, settings }) {
       label: "Remove issuer",
       words: () => ["issuer", "remove", name],
       run: () =>
-        api(path("issuers", name), { method: "DELETE" }).then(() => refresh("Issuer removed.")),
+        api(path("issuers", name), { method: "DELETE", revision }).then(() =>
+          refresh("Issuer removed."),
+        ),
     })),
   ];
 }

@@ -138,7 +138,7 @@ export async function page({ query, me }) {
 
 /** @type {(holder: Api["RoleHolder"], warning: (name: string) => Child) => Child} */
 function changeButtons(holder, warning) {
-  const { person: user } = holder;
+  const { person: user, revision } = holder;
   const route = path("admins", user);
   return [
     !holder.from_sso && [
@@ -155,7 +155,7 @@ function changeButtons(holder, warning) {
           api(route, {
             method: "PUT",
             body: { ...bodyOf(values), expires: values.expires || undefined },
-            revision: holder.revision,
+            revision,
           }).then(() => refresh("Role changed.")),
       })),
       dialogButton("Rotate token", "", async () => ({
@@ -187,7 +187,7 @@ function changeButtons(holder, warning) {
       ],
       label: "Remove role",
       words: () => ["role", "remove", user],
-      run: () => api(route, { method: "DELETE" }).then(() => refresh("Role removed.")),
+      run: () => api(route, { method: "DELETE", revision }).then(() => refresh("Role removed.")),
     })),
   ];
 }

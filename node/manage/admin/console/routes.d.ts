@@ -7,7 +7,7 @@ type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
 export type Options = {
   method?: Method;
   body?: unknown;
-  revision?: number;
+  revision?: number | null;
   signal?: AbortSignal;
   inBackground?: boolean;
 };

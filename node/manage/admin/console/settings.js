@@ -2,7 +2,7 @@
 // and the audit log's key.
 
 import { allManaged, command, dialogButton, flags, pending, refresh } from "./actions.js";
-import { api, may, path } from "./api.js";
+import { api, may, path, request, revisionOf } from "./api.js";
 import { checks } from "./checks.js";
 import { destinations } from "./destinations.js";
 import {
@@ -68,8 +68,8 @@ async function twoPerson(mayChange) {
     words: (values) => ["two-person", values.setting],
     run: async (values) => {
       const body = { setting: /** @type {Api["SecondPersonNew"]["setting"]} */ (values.setting) };
-      const { request } = await api("second-person", { method: "PUT", body });
-      return request ? pending(request) : refresh("Setting saved.");
+      const saved = await api("second-person", { method: "PUT", body });
+      return saved.request ? pending(saved.request) : refresh("Setting saved.");
     },
   }));
   return card(
@@ -144,7 +144,9 @@ async function capture(mayChange) {
 
 /** @type {(mayChange: boolean) => Promise<Child>} */
 async function retention(mayChange) {
-  const [setting, holds] = await Promise.all([api("audit/retention"), api("audit/holds")]);
+  const [kept, held] = await Promise.all([request("audit/retention"), request("audit/holds")]);
+  /** @type {[Api["RetentionSetting"], Api["HoldConfig"][]]} */
+  const [setting, holds] = await Promise.all([kept.json(), held.json()]);
   const change = dialogButton("Change", "", () => ({
     title: "Audit log retention",
     about: notice("unsure", "Older records are pruned daily, and cannot be restored."),
@@ -156,10 +158,11 @@ async function retention(mayChange) {
       required: true,
     }),
     words: (values) => ["audit", "retention", values.retention],
-    run: ({ retention }) =>
-      api("audit/retention", { method: "PUT", body: { retention } }).then(() =>
-        refresh("Setting saved."),
-      ),
+    run: async ({ retention }) => {
+      const revision = revisionOf(kept);
+      await api("audit/retention", { method: "PUT", body: { retention }, revision });
+      return refresh("Setting saved.");
+    },
   }));
   const place = dialogButton("Add legal hold", "", () => ({
     about: line("A legal hold stops pruning and erasure."),
@@ -182,10 +185,10 @@ async function retention(mayChange) {
       about: line("The records that it covers can be pruned and erased again."),
       label: "Release hold",
       words: () => ["audit", "hold", "remove", name],
-      run: () =>
-        api(path("audit", "holds", name), { method: "DELETE" }).then(() =>
-          refresh("Hold released."),
-        ),
+      run: async () => {
+        await api(path("audit", "holds", name), { method: "DELETE", revision: revisionOf(held) });
+        return refresh("Hold released.");
+      },
     }));
   return card(
     "Retention",

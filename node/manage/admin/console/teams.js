@@ -89,13 +89,14 @@ const reachButton = ({ name, description, capture, approves_guardrails, revision
   }));
 
 /** @type {(team: Api["Team"]) => Child} */
-const removeButton = ({ name }) =>
+const removeButton = ({ name, revision }) =>
   dialogButton("Remove", "danger", () => ({
     title: `Remove team ${name}?`,
     label: "Remove team",
     words: () => ["team", "remove", name],
     about: line("This also deletes the team's known values."),
-    run: () => api(path("teams", name), { method: "DELETE" }).then(() => refresh("Team removed.")),
+    run: () =>
+      api(path("teams", name), { method: "DELETE", revision }).then(() => refresh("Team removed.")),
   }));
 
 /** @type {(teams: Api["Team"][]) => Child} */

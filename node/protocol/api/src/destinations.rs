@@ -55,6 +55,9 @@ pub struct DestinationStatus {
     pub name: String,
     /// Its settings.
     pub settings: DestinationConfig,
+    /// For `If-Match`. It differs when the settings do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// For an export, the index of the first record whose delivery is not confirmed.
     pub next_record: Option<u64>,
     /// For an export, the number of such records.

@@ -7,6 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{CheckConfig, CheckSamples, CheckStatus, ObjectName};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_state::command::CheckCommand;
 use tollbook_state::{ExternalCheck, State as ClusterState};
 
@@ -83,7 +84,7 @@ pub(super) async fn put(
 }
 
 pub(super) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
-    change.target(find).await?;
+    let change = change.guarded(ObjectKind::Check, find).await?;
     let actor = change.actor.0.clone();
     let name = change.name.clone();
     let policies =

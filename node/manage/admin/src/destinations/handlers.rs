@@ -21,6 +21,10 @@ use crate::web::problem::{self, AdminApiError};
 use crate::web::respond::{self, JsonBody};
 use crate::{AdminContext, credentials};
 
+fn object(name: &str) -> NamedObject {
+    NamedObject::new(ObjectKind::Destination, name)
+}
+
 pub(crate) async fn list(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
@@ -53,6 +57,7 @@ fn for_policies(state: &tollbook_state::State) -> Vec<DestinationStatus> {
         },
         next_record: None,
         backlog: None,
+        revision: None,
         error: None,
     });
     named.collect()
@@ -69,6 +74,7 @@ fn statuses(context: &AdminContext) -> Vec<DestinationStatus> {
                     url: one.shown_url(),
                     ..operations::config(&one.settings)
                 },
+                revision: Some(state.revision_of(&object(&one.name))),
                 next_record: next,
                 backlog: next.map(|next| size.saturating_sub(next)),
                 error: None,
@@ -85,8 +91,7 @@ pub(crate) async fn put(
     if_match: respond::IfMatch,
     JsonBody(config): JsonBody<DestinationConfig>,
 ) -> Result<Response, AdminApiError> {
-    let object = NamedObject::new(ObjectKind::Destination, &name);
-    let context = precondition::check(&context, &if_match, &object).await?;
+    let context = precondition::check(&context, &if_match, &object(&name)).await?;
     let put = context.replica.read(|state| operations::put(state, &admin.0, &name, &config))?;
     if let Some(put) = put {
         if let ExportCommand::DestinationPut { settings, .. } = &put {
@@ -128,7 +133,9 @@ pub(crate) async fn remove(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
+    if_match: respond::IfMatch,
 ) -> Result<Response, AdminApiError> {
+    let context = precondition::check(&context, &if_match, &object(&name)).await?;
     find(&context, &name).await?;
     let command = Command::from(ExportCommand::DestinationRemove {
         actor: admin.0.clone(),

@@ -8,6 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use tollbook_api::{IssuerConfig, IssuerStatus, ObjectName};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_state::command::IssuerCommand;
 use tollbook_state::{State as ClusterState, TrustedIssuer};
 
@@ -95,7 +96,7 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn remove(change: NamedChange) -> Result<Response, AdminApiError> {
-    change.target(find).await?;
+    let change = change.guarded(ObjectKind::Issuer, find).await?;
     let actor = change.actor.0.clone();
     let name = change.name.clone();
     let remove = IssuerCommand::Remove { actor, name };

@@ -8,24 +8,34 @@ use http::StatusCode;
 
 use tollbook_api::{HoldConfig, ObjectName};
 use tollbook_audit::actions::ObjectKind;
-use tollbook_state::NamedObject;
 use tollbook_state::command::ExportCommand;
+use tollbook_state::{NamedObject, State as ClusterState};
 
 use super::operations;
 use crate::AdminContext;
 use crate::change::{checks, precondition, submit};
 use crate::web::guard::Actor;
 use crate::web::problem::AdminApiError;
-use crate::web::respond::JsonBody;
+use crate::web::respond::{IfMatch, JsonBody};
 use crate::web::{problem, respond};
+
+fn object(name: &str) -> NamedObject {
+    NamedObject::new(ObjectKind::Hold, name)
+}
+
+/// The list's `ETag`, which differs when any hold does.
+fn list_revision(state: &ClusterState) -> u64 {
+    let revisions = state.legal_holds.iter().map(|hold| state.revision_of(&object(&hold.name)));
+    revisions.fold(0, |all, one| all ^ one)
+}
 
 pub(crate) async fn holds(
     State(context): State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let all: Vec<HoldConfig> = context
-        .replica
-        .read(|state| state.legal_holds.iter().map(operations::hold_config).collect());
-    respond::object(StatusCode::OK, &all, None)
+    context.replica.read(|state| {
+        let all = Vec::from_iter(state.legal_holds.iter().map(operations::hold_config));
+        respond::object(StatusCode::OK, &all, Some(list_revision(state)))
+    })
 }
 
 pub(crate) async fn place_hold(
@@ -34,7 +44,7 @@ pub(crate) async fn place_hold(
     JsonBody(hold): JsonBody<HoldConfig>,
 ) -> Result<Response, AdminApiError> {
     respond::catch_up(&context).await?;
-    let object = NamedObject::new(ObjectKind::Hold, &hold.name);
+    let object = object(&hold.name);
     let (put, context) = context.replica.read(|state| {
         let put = operations::hold(state, &admin.0, &hold)?;
         Ok::<_, AdminApiError>((put, precondition::while_unchanged(&context, state, &object)))
@@ -53,8 +63,10 @@ pub(crate) async fn release_hold(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
+    if_match: IfMatch,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context =
+        precondition::check_against(&context, &if_match, &object(&name), list_revision).await?;
     if !context.replica.read(|state| state.legal_holds.iter().any(|hold| hold.name == name)) {
         return Err(AdminApiError::HoldUnknown(checks::shortened(&name)));
     }

@@ -157,8 +157,9 @@ pub(crate) async fn remove(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(user): Path<String>,
+    if_match: IfMatch,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = precondition::check(&context, &if_match, &object(&user)).await?;
     let find = |state: &ClusterState| Some(shown(state, state.role_assignment_of(&user)?));
     let Some(removed) = context.replica.read(find) else {
         return Err(AdminApiError::RoleUnknown { name: user });

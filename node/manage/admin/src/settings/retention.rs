@@ -10,18 +10,19 @@ use http::StatusCode;
 
 use tollbook_api::PlanAction::Change;
 use tollbook_api::{PlanItem, RetentionSetting};
+use tollbook_audit::actions::ObjectKind;
 use tollbook_base::units::{read_duration, write_duration};
-use tollbook_state::State;
 use tollbook_state::command::ExportCommand;
 use tollbook_state::command::Permission::{Administer, Read};
+use tollbook_state::{NamedObject, State};
 
 use crate::AdminContext;
-use crate::change::submit;
+use crate::change::{precondition, submit};
 use crate::declarative::items::item;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
 use crate::web::problem::{self, AdminApiError};
-use crate::web::respond::{self, JsonBody};
+use crate::web::respond::{self, IfMatch, JsonBody};
 use crate::web::route::{AdminRoute, get, put};
 
 const FOREVER: &str = "forever";
@@ -38,19 +39,26 @@ pub(super) fn routes() -> Vec<AdminRoute> {
     ]
 }
 
+fn object() -> NamedObject {
+    NamedObject::new(ObjectKind::Retention, "")
+}
+
 async fn show(
     extract::State(context): extract::State<Arc<AdminContext>>,
 ) -> Result<Response, AdminApiError> {
-    let retention = context.replica.read(|state| written(state.settings.retention_us()));
-    respond::object(StatusCode::OK, &RetentionSetting { retention }, None)
+    context.replica.read(|state| {
+        let setting = RetentionSetting { retention: written(state.settings.retention_us()) };
+        respond::object(StatusCode::OK, &setting, Some(state.revision_of(&object())))
+    })
 }
 
 async fn change(
     extract::State(context): extract::State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
+    if_match: IfMatch,
     JsonBody(new): JsonBody<RetentionSetting>,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = Arc::new(precondition::check(&context, &if_match, &object()).await?);
     let put = context.replica.read(|state| command(state, &admin.0, &new.retention))?;
     if let Some(put) = put {
         let title = "change the audit log's retention".to_owned();

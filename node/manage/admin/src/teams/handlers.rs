@@ -54,8 +54,9 @@ pub(super) async fn remove(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
     Path(name): Path<String>,
+    if_match: respond::IfMatch,
 ) -> Result<Response, AdminApiError> {
-    respond::catch_up(&context).await?;
+    let context = precondition::check(&context, &if_match, &operations::object(&name)).await?;
     let mut team = shown(&context, &name)?;
     context.replica.read(|state| operations::check_empty(state, &name))?;
     let title = format!("remove team {name}");

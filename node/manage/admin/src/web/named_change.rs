@@ -7,14 +7,15 @@ use axum::extract::{Extension, FromRequestParts, Path};
 use axum::response::Response;
 use http::request::Parts;
 
+use tollbook_audit::actions::ObjectKind;
 use tollbook_state::command::{Command, GrantId};
-use tollbook_state::{CommandResult, State};
+use tollbook_state::{CommandResult, NamedObject, State};
 
 use super::guard::Actor;
 use super::problem::{self, AdminApiError};
 use super::respond::{self, IfMatch};
 use crate::AdminContext;
-use crate::change::submit;
+use crate::change::{precondition, submit};
 
 /// A request to change the object that its path names.
 pub(crate) struct NamedChange {
@@ -52,6 +53,24 @@ impl NamedChange {
         respond::catch_up(&self.context).await?;
         let (object, revision) = self.context.replica.read(|state| find(state, &self.name))?;
         Ok((object, self.if_match.check(revision)?))
+    }
+
+    /// Like [`Self::target`], for a command that has no expected revision.
+    pub(crate) async fn guarded<T>(
+        self,
+        kind: ObjectKind,
+        find: impl FnOnce(&State, &str) -> Result<(T, u64), AdminApiError>,
+    ) -> Result<Self, AdminApiError> {
+        respond::catch_up(&self.context).await?;
+        let context = self.context.replica.read(|state| {
+            let (_, revision) = find(state, &self.name)?;
+            let object = NamedObject::new(kind, &self.name);
+            Ok::<_, AdminApiError>(match self.if_match.check(revision)? {
+                Some(_) => Arc::new(precondition::while_unchanged(&self.context, state, &object)),
+                None => Arc::clone(&self.context),
+            })
+        })?;
+        Ok(Self { context, ..self })
     }
 
     /// The name of a grant that stands in the change's way, or its ID if the caller cannot see it.

@@ -278,7 +278,7 @@ pub(crate) enum AdminApiError {
     NoAcceptedTools { name: String },
     #[error(transparent)]
     Unwritable(#[from] tollbook_authoring::UnwritablePolicy),
-    #[error("`If-Match` must be `\"<revision>\"`; send the value of the `ETag` header")]
+    #[error("`If-Match` must be a revision in quotes; send the `ETag`, or quote the `revision`")]
     PreconditionInvalid,
     #[error(
         "the object has changed since it was read, and is at revision {revision}; load it again"
@@ -288,8 +288,8 @@ pub(crate) enum AdminApiError {
     AlreadyExists,
     /// For an object whose revisions are no count, and so would tell the user nothing.
     #[error(
-        "someone has changed or removed the object since it was read; load it again, then repeat \
-         the change"
+        "nothing was changed, because someone has changed or removed the object since it was \
+         read; check it, and try again"
     )]
     Changed,
     #[error(
@@ -359,8 +359,8 @@ pub(crate) enum AdminApiError {
     #[error("this needs the role `{needed}`, and yours is `{has}`; ask an administrator")]
     Role { needed: &'static str, has: &'static str },
     #[error(
-        "`{name}` already has a role and a token; see `tollbook role rotate` and `tollbook role \
-         remove`"
+        "`{name}` already has a role and a token; use `tollbook role set`, `role rotate` or \
+         `role remove`"
     )]
     RoleTaken { name: String },
     #[error("`{name}` has no role; see `tollbook role list`")]

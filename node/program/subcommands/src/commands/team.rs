@@ -84,7 +84,8 @@ pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failu
             let all: Vec<Team> = client.get(&["teams"])?;
             let present = all.into_iter().find(|team| team.name == name);
             let revision = present.as_ref().map_or(Some(0), |team| team.revision);
-            let description = description.or(present.map(|it| it.description)).unwrap_or_default();
+            let present = present.map(|team| team.description);
+            let description = description.or(present).unwrap_or_default();
             let config = TeamConfig { description, capture, approves_guardrails };
             let team: Team = client.send_if(Method::PUT, &["teams", &name], revision, &config)?;
             out::object(
@@ -97,7 +98,9 @@ pub(super) fn run(command: TeamSubcommand, output: Output) -> Result<Exit, Failu
                 ],
             )?;
             team.warnings.iter().for_each(|text| super::warn(text));
-            if team.members.is_empty() {
+            if revision != Some(0) {
+                note(&format!("team `{name}` existed already, and now has these settings"));
+            } else if team.members.is_empty() {
                 note(&format!("next: tollbook role add USER --role administrator@{name}"));
             }
         }
