@@ -231,3 +231,34 @@ fn a_command_that_edits_a_list_succeeds_only_if_its_edit_is_kept() {
         assert_eq!(places.contains(&name(number)), !is_detached, "{places}");
     }
 }
+
+#[test]
+fn a_partial_change_succeeds_only_if_it_undoes_no_other() {
+    let node = Node::start();
+    for round in 1..=5 {
+        let changes = [("retention_seconds", 7000 + round), ("limit_bytes", 9000 + round)];
+        let answers = at_once(|number| {
+            let (field, value) = changes[number % 2];
+            ask(&node, "PUT /api/v1/audit/capture", "", &json!({ field: value }).to_string())
+        });
+        let stored = node.json(&["audit", "capture"]);
+        for (number, (status, answer)) in answers.into_iter().enumerate() {
+            let (field, value) = changes[number % 2];
+            assert!(
+                status == 412 || (status == 200 && stored[field] == value),
+                "{answer} {stored}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_retention_is_never_shortened_without_a_confirmation() {
+    let node = Node::start();
+    node.json(&["audit", "retention", "100d", "--yes"]);
+    let days = |number: usize| format!("{}d", 200 - number);
+    let has_succeeded =
+        at_once(|number| node.run(&["audit", "retention", &days(number)]).status.success());
+    let longest = has_succeeded.iter().position(|has_succeeded| *has_succeeded).unwrap();
+    assert_eq!(node.json(&["audit", "retention"])["retention"], days(longest));
+}

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, IF_MATCH};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderValue, IF_MATCH};
 use http::{Method, Request, Response, StatusCode, request};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
@@ -215,6 +215,16 @@ impl AdminClient {
         self.ask(Method::GET, &self.url(path), None, Bytes::new())
     }
 
+    /// Gets a JSON object, and the revision in its `ETag` if it has one.
+    pub fn get_with_revision<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+    ) -> Result<(T, Option<u64>), ClientError> {
+        let url = self.url(path);
+        let (bytes, revision) = self.fetch(Method::GET, &url, None, Bytes::new())?;
+        Ok((serde_json::from_slice(&bytes).map_err(|_| ClientError::Answer { url })?, revision))
+    }
+
     /// Gets an object, with query parameters.
     pub fn query<T: DeserializeOwned>(
         &self,
@@ -230,7 +240,7 @@ impl AdminClient {
     pub fn whole(&self, route: &str) -> Result<Bytes, ClientError> {
         let mut url = self.base.clone();
         url.set_path(route);
-        self.fetch(Method::GET, &url, None, Bytes::new())
+        self.fetch(Method::GET, &url, None, Bytes::new()).map(|(bytes, _)| bytes)
     }
 
     /// Sends an object.
@@ -345,23 +355,25 @@ impl AdminClient {
         revision: Option<u64>,
         body: Bytes,
     ) -> Result<T, ClientError> {
-        let bytes = self.fetch(method, url, revision, body)?;
+        let (bytes, _) = self.fetch(method, url, revision, body)?;
         serde_json::from_slice(&bytes).map_err(|_| ClientError::Answer { url: url.clone() })
     }
 
+    /// Returns the response's body and revision.
     fn fetch(
         &self,
         method: Method,
         url: &Url,
         revision: Option<u64>,
         body: Bytes,
-    ) -> Result<Bytes, ClientError> {
+    ) -> Result<(Bytes, Option<u64>), ClientError> {
         let is_change = changes_something(&method, url);
         // Nothing is sent before the connection is open, so a failure here has changed nothing.
         let socket = self.runtime.block_on(open(url, &self.known))?;
         let whole = async {
             let response = self.answer(socket, method, url, revision, body).await?;
-            read_whole(url, response, self.answer_bytes).await
+            let revision = revision_of(&response);
+            Ok((read_whole(url, response, self.answer_bytes).await?, revision))
         };
         match self.runtime.block_on(within(self.answer_within, url, whole)) {
             Err(ClientError::Broken { url, source }) if is_change => {
@@ -424,6 +436,12 @@ impl AdminClient {
         }
         Err(error)
     }
+}
+
+/// A proxy may have marked the `ETag` as weak.
+fn revision_of(response: &Response<Incoming>) -> Option<u64> {
+    let tag = response.headers().get(ETAG)?.to_str().ok()?;
+    tag.trim_start_matches("W/").trim_matches('"').parse().ok()
 }
 
 fn changes_something(method: &Method, url: &Url) -> bool {

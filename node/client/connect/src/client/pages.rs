@@ -23,7 +23,7 @@ impl AdminClient {
                 .extend_pairs(filter)
                 .append_pair("limit", &PAGE_ITEMS_MAX.to_string())
                 .append_pair("after", &after);
-            let body = self.fetch(Method::GET, &url, None, Bytes::new())?;
+            let (body, _) = self.fetch(Method::GET, &url, None, Bytes::new())?;
             let unreadable = || ClientError::Answer { url: url.clone() };
 
             let page: ListPage<T> = serde_json::from_slice(&body).map_err(|_| unreadable())?;

@@ -30,6 +30,26 @@ pub(crate) async fn check_against(
     if *if_match == IfMatch::Absent {
         return Ok(context.clone());
     }
+    guard(context, if_match, object, shown_revision)
+}
+
+/// Like [`check`], for a request whose absent fields keep their values. Its command repeats those
+/// values, so the object must stay unchanged even without the header.
+pub(crate) async fn check_partial(
+    context: &AdminContext,
+    if_match: &IfMatch,
+    object: &NamedObject,
+) -> Result<AdminContext, AdminApiError> {
+    respond::catch_up(context).await?;
+    guard(context, if_match, object, |state| state.revision_of(object))
+}
+
+fn guard(
+    context: &AdminContext,
+    if_match: &IfMatch,
+    object: &NamedObject,
+    shown_revision: impl FnOnce(&State) -> u64,
+) -> Result<AdminContext, AdminApiError> {
     context.replica.read_with_whole(|view, whole| {
         if if_match.check(shown_revision(view)).is_ok() {
             Ok(while_unchanged(context, whole, object))

@@ -72,7 +72,7 @@ async fn change(
     if_match: IfMatch,
     JsonBody(change): JsonBody<CaptureChange>,
 ) -> Result<Response, AdminApiError> {
-    let context = Arc::new(precondition::check(&context, &if_match, &object()).await?);
+    let context = Arc::new(precondition::check_partial(&context, &if_match, &object()).await?);
     let (setting, keys) = context.replica.read(|state| checked(state, &change))?;
     submit::create_keys(&context, &admin, keys).await?;
     let actor = admin.0.clone();

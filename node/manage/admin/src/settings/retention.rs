@@ -63,6 +63,8 @@ async fn change(
     if let Some(put) = put {
         let title = "change the audit log's retention".to_owned();
         problem::done(submit::commit(&context, &admin, title, &put.into()).await?)?;
+        // The next command may read the revision from another node.
+        context.probe.wait_until_applied().await;
     }
     show(extract::State(context)).await
 }

@@ -33,7 +33,8 @@ pub(super) async fn put(
     if_match: respond::IfMatch,
     JsonBody(config): JsonBody<TeamConfig>,
 ) -> Result<Response, AdminApiError> {
-    let context = precondition::check(&context, &if_match, &operations::object(&name)).await?;
+    let context =
+        precondition::check_partial(&context, &if_match, &operations::object(&name)).await?;
     let (put, reach) = context.replica.read(|state| {
         let reach = operations::with_settings(state.access.team_reach(&name), &config);
         let put = operations::put(&admin.0, &name, &config)?;

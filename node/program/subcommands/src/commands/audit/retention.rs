@@ -82,14 +82,15 @@ pub(in crate::commands) struct HoldAddArgs {
 
 pub(super) fn retention(args: RetentionArgs, output: Output) -> Result<Exit, Failure> {
     let client = args.node.client()?;
-    let mut setting: RetentionSetting = client.get(&RETENTION)?;
+    let (mut setting, revision) = client.get_with_revision::<RetentionSetting>(&RETENTION)?;
     if let Some(retention) = args.retention {
         let old = read_duration(&setting.retention);
         let new = read_duration(&retention);
         if !args.yes && new.is_some_and(|new| old.is_none_or(|old| new < old)) {
             return Err(failure(Exit::Usage, RetentionUnconfirmed(retention)));
         }
-        setting = client.send(Method::PUT, &RETENTION, &RetentionSetting { retention })?;
+        setting =
+            client.send_if(Method::PUT, &RETENTION, revision, &RetentionSetting { retention })?;
     }
     out::object(output, &setting, &[("retention", setting.retention.clone())])?;
     Ok(Exit::Done)
