@@ -22,9 +22,9 @@ BUILD = $(if $(filter test,$(PROFILE)),.ci/rocksdb && $(CARGO),$(OPTIMISED)) bui
 programs = $(BUILD) --workspace $(addprefix --bin ,$1)
 # The end-to-end tests start this binary in place of the debug build.
 END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --workspace
-# The releases from which a rolling upgrade works: 1.2.0. Earlier ones stop, upgrade and start, which
+# The releases from which a rolling upgrade works: 2.0.0. Earlier ones stop, upgrade and start, which
 # node/cli/tests/admin/earlier_clusters.rs tests.
-UPGRADE_FROM ?= 94e334a5
+UPGRADE_FROM ?= 6e6868c9
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
 .PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
