@@ -157,7 +157,7 @@ pub struct Batch {
 
 /// A node replays entries of any version, and serves only from this one on. So only the state
 /// machine asks about earlier versions.
-pub const MIN_SERVING_VERSION: u16 = RELEASE_1_2;
+pub const MIN_SERVING_VERSION: u16 = RELEASE_2_0;
 
 /// The highest cluster version that this binary supports, which it reports in `NodeStart`. A state
 /// with a higher `version` has changes that this binary cannot follow.

@@ -18,8 +18,7 @@ use tollbook_policy::{AuditLevel, Capture, CaptureRule, PolicyStack};
 use tollbook_raft::Replica;
 use tollbook_state::StoredDayKey;
 use tollbook_state::command::{
-    CallId, CaptureLevel, Captured, Ciphertext, NotCaptured, PlaintextArgument, RELEASE_2_0,
-    TeamCapture,
+    CallId, CaptureLevel, Captured, Ciphertext, NotCaptured, PlaintextArgument, TeamCapture,
 };
 
 use crate::answer::refusal::Refusal;
@@ -246,8 +245,7 @@ impl Committers {
         CapturePlan {
             level: if is_for_replay { CaptureLevel::Arguments } else { level },
             limit_bytes: setting.limit_under(self.request_bytes),
-            is_required: rule.required
-                || (settings.cluster_version >= RELEASE_2_0 && !is_for_replay),
+            is_required: rule.required || !is_for_replay,
             is_required_by_policy: rule.required,
             is_for_replay,
             allowed,

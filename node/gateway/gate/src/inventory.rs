@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use tollbook_mcp::list::ListEntry;
 use tollbook_state::command::{
-    Account, Definition, GrantId, ListCaller, ListScope, Listing, RELEASE_2_0, ServerId,
-    ToolCommand, is_text_name,
+    Account, Definition, GrantId, ListCaller, ListScope, Listing, ServerId, ToolCommand,
+    is_text_name,
 };
 use tollbook_state::{CommandResult, State, ToolState, limits};
 use tollbook_upstream::routes::Route;
@@ -54,8 +54,7 @@ impl<'t> Difference<'t> {
         grant: Option<GrantId>,
     ) -> Option<Self> {
         let caller = grant.and_then(|grant| caller(state, server, grant));
-        let is_personal = is_personal(state, server);
-        let scope = if is_personal && state.version() >= RELEASE_2_0 {
+        let scope = if is_personal(state, server) {
             grant.and_then(|id| state.grants.get(&id)).map(|grant| state.personal_scope(grant))
         } else {
             None
@@ -93,7 +92,7 @@ impl<'t> Difference<'t> {
                 tools: Vec::new(),
                 gone,
                 is_last: extent.is_last,
-                is_personal: is_personal && state.version() < RELEASE_2_0,
+                is_personal: false,
             },
             caller,
             scope,

@@ -20,6 +20,8 @@ use tokio_rustls::server::TlsStream;
 use tollbook_base::accept::next_connection;
 use tollbook_base::timeout::with_one_timer;
 use tollbook_raft::PeerStreamHandler;
+use tollbook_state::State;
+use tollbook_state::command::MIN_SERVING_VERSION;
 
 mod cors;
 mod detach;
@@ -293,6 +295,10 @@ pub fn peers(gateway: Arc<Gateway>) -> PeerStreamHandler {
     Arc::new(move |_from, channel| {
         let gateway = Arc::clone(&gateway);
         Box::pin(async move {
+            // Members of an older release go on serving while this node waits for the version.
+            if gateway.replica.read(State::version) < MIN_SERVING_VERSION {
+                return;
+            }
             serve_http(gateway, session_routing::connection(channel), None, None, None).await;
         })
     })

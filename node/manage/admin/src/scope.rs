@@ -49,8 +49,8 @@ impl ScopedReplica {
     }
 
     /// The same replica, whose commands apply only while the precondition holds.
-    pub(crate) fn with_precondition(&self, precondition: Option<Precondition>) -> Self {
-        Self { precondition, ..self.clone() }
+    pub(crate) fn with_precondition(&self, precondition: Precondition) -> Self {
+        Self { precondition: Some(precondition), ..self.clone() }
     }
 
     /// The team for which the request acts.

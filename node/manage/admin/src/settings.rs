@@ -20,7 +20,7 @@ pub(crate) fn routes() -> Vec<AdminRoute> {
 pub(crate) fn export(state: &State) -> SettingsConfig {
     SettingsConfig {
         two_person: Some(state.changes.two_person_mode()),
-        capture: Some(capture::config(state.capture(), state.version())),
+        capture: Some(capture::config(state.capture())),
         retention: state.settings.retention_us().map(|us| retention::written(Some(us))),
     }
 }

@@ -2,7 +2,7 @@
 //! `status`, `plan`, `export` and the objects' own pages all show this list.
 
 use tollbook_api::Diagnosis;
-use tollbook_state::command::{RELEASE_2_0, ReachOrigin, StdioReach, TeamReach, Upstream};
+use tollbook_state::command::{ReachOrigin, StdioReach, TeamReach, Upstream};
 use tollbook_state::{GATEWAY_ACTOR, Grant, Server, State};
 use tollbook_upstream::stdio::has_separate_homes;
 
@@ -170,9 +170,6 @@ pub fn of_team(name: &str, reach: TeamReach) -> Vec<InheritedReach> {
 }
 
 pub(crate) fn check(state: &State) -> Vec<Diagnosis> {
-    if state.version() < RELEASE_2_0 {
-        return Vec::new();
-    }
     let reach = state.servers.iter().flat_map(|server| of_server(&server.name, &server.upstream));
     let reach = reach
         .chain(state.teams.iter().flat_map(|(it, _)| of_team(it, state.access.team_reach(it))));

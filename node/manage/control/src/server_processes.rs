@@ -39,7 +39,7 @@ pub struct ProcessResponse {
 #[derive(Debug)]
 pub struct ProcessResponses {
     pub responses: Vec<ProcessResponse>,
-    /// The nodes that are unreachable, or run an earlier release.
+    /// The nodes that are unreachable.
     pub silent_nodes: Vec<u64>,
 }
 

@@ -123,10 +123,7 @@ pub enum OAuthError {
         #[source]
         reason: Option<IssuerReason>,
     },
-    #[error(
-        "the issuer's tokens exceed 128 KiB, or 16 KiB while a node runs an earlier release; have \
-         the issuer put fewer groups into them"
-    )]
+    #[error("the issuer's tokens exceed 128 KiB; have the issuer put fewer groups into them")]
     TokensTooLarge,
     #[error("the issuer's tokens are not of type `Bearer`, so the gateway cannot use them")]
     TokenType,

@@ -21,8 +21,8 @@ use crate::marks::MarkPlan;
 use crate::methods::MethodDecision;
 use crate::model::RuleSubject;
 use crate::model::{
-    Amount, ApproverList, Ask, Condition, DefaultAction, Document, LanguageVersion, Limit, Methods,
-    ResultRule, Rule, SchemaMode, Scope, ToolRules, TrustedField, Window,
+    Amount, ApproverList, Ask, Condition, DefaultAction, Document, Limit, Methods, ResultRule,
+    Rule, SchemaMode, Scope, ToolRules, TrustedField, Window,
 };
 use crate::path::{Found, Path, read};
 
@@ -47,8 +47,6 @@ pub struct Policy {
     /// The policy's text, retained only if [`Self::controls_tools`].
     source: Option<Box<str>>,
     pub(crate) needs: PolicyNeeds,
-    language: LanguageVersion,
-
     pub(crate) time_zone: Option<TimeZone>,
 }
 
@@ -292,11 +290,6 @@ impl Policy {
         self.source.is_some()
     }
 
-    /// The oldest language version that supports everything the policy uses.
-    pub fn language(&self) -> LanguageVersion {
-        self.language
-    }
-
     /// The policy's text, if [`Self::controls_tools`]. Such a policy still applies to the tasks
     /// that it admitted after it is replaced.
     pub fn source(&self) -> Option<&str> {
@@ -394,7 +387,6 @@ pub(crate) fn compile(
         sets,
         approver_lists,
         controls_tools,
-        language,
         has_parsed_conditions,
         time_zone,
     } = document;
@@ -420,7 +412,6 @@ pub(crate) fn compile(
     Policy {
         default,
         source: controls_tools.then(|| text.into()),
-        language,
         time_zone,
         approver_lists,
         needs: PolicyNeeds {

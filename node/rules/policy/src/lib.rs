@@ -89,9 +89,7 @@ pub use self::known::{SetDefinition, TestedValue, ValueKind, ValueTest, team_of_
 pub use self::layout::layout;
 pub use self::marks::{CallMarks, FormerMark, MarkKind, MarkTest};
 pub use self::methods::{MethodDecision, method_without_policy};
-pub use self::model::{
-    ApproverKind, ApproverList, Ask, DefaultAction, LanguageVersion, Scope, Window,
-};
+pub use self::model::{ApproverKind, ApproverList, Ask, DefaultAction, Scope, Window};
 pub use self::parsed::Objection;
 pub use self::path::{PathPart, path_parts};
 pub use self::placeholder::placeholders;

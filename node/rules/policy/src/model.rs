@@ -29,15 +29,6 @@ pub enum DefaultAction {
     Deny,
 }
 
-/// The oldest release that can load a policy, of those that can serve in one cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LanguageVersion {
-    #[default]
-    Release1_2,
-    /// The detector `redactions`, `keep_links_of`, and `audit.large_bytes_per_day`.
-    Release2_0,
-}
-
 /// The whole document.
 #[derive(Debug, Default)]
 pub(crate) struct Document {
@@ -51,7 +42,6 @@ pub(crate) struct Document {
     pub(crate) approver_lists: Vec<ApproverList>,
     /// Whether the policy uses a tool control field.
     pub(crate) controls_tools: bool,
-    pub(crate) language: LanguageVersion,
     /// Whether any rule has `sql` or `shell`.
     pub(crate) has_parsed_conditions: bool,
     pub(crate) time_zone: Option<TimeZone>,

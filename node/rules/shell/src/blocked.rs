@@ -65,12 +65,6 @@ impl BlockedCommand {
         Ok(entry)
     }
 
-    /// Whether it has a form that release 1.1.0 cannot read.
-    pub fn has_later_form(&self) -> bool {
-        let is_first = |mark: &_| matches!(mark, EntryMark::Flag(_) | EntryMark::Argument(_));
-        !self.path_flags.is_empty() || !self.marks.iter().all(|(mark, _)| is_first(mark))
-    }
-
     /// `None` if the word has no meaning in an entry.
     fn add(&mut self, word: &str, is_pattern: &dyn Fn(&str) -> bool) -> Result<Option<()>, String> {
         let term = word.strip_prefix('!').unwrap_or(word);

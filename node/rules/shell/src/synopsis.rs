@@ -116,11 +116,6 @@ impl Synopsis {
         }
     }
 
-    /// Whether the command may run only in a directory that may be written.
-    pub const fn modifies_cwd(&self) -> bool {
-        self.modifies_cwd
-    }
-
     /// Gives the operands so far fixed positions, because a subcommand or flags follow them.
     fn extend_head(&mut self) -> Result<(), &'static str> {
         for slot in self.operands.drain(..) {
@@ -150,7 +145,7 @@ impl Synopsis {
     }
 
     /// Whether the last arguments are another command.
-    pub fn is_wrapper(&self) -> bool {
+    pub(crate) fn is_wrapper(&self) -> bool {
         self.operands.last().is_some_and(|slot| slot.kind == SlotKind::Command)
     }
 }

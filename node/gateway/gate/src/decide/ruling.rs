@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 use tollbook_policy::StackLayer;
 use tollbook_policy::json::Value;
 use tollbook_policy::{
-    self as policy, ApproverKind, ApproverList, CallInputs, ConditionEdition, Deferred,
-    LockTrigger, Permit, PolicyStack, ValueTest, Verdict,
+    self as policy, ApproverKind, ApproverList, CallInputs, Deferred, LockTrigger, Permit,
+    PolicyStack, ValueTest, Verdict,
 };
 use tollbook_state::ApprovalRequest;
 use tollbook_state::command::{
@@ -56,7 +56,7 @@ struct RuleDetails {
     tests: Vec<(u32, ValueTest)>,
 }
 
-/// `None` for a rule that has only the defaults, which clusters of earlier versions can apply too.
+/// `None` for a rule that has only the defaults.
 fn options_of(rule: &Deferred) -> Option<RuleOptions> {
     let ask = rule.ask?;
     let owner = match ask.approver {
@@ -80,11 +80,7 @@ fn approvers_of(policy: &PolicyStack, rule: &Deferred) -> Option<(u32, NamedAppr
 }
 
 /// The row of the rule that denies the call, or that will because it cannot evaluate an argument.
-fn doubted_rule(verdict: &Verdict, layer: StackLayer, inputs: &CallInputs) -> Option<u32> {
-    // Older nodes would record another message.
-    if inputs.edition < ConditionEdition::Fourth {
-        return None;
-    }
+fn doubted_rule(verdict: &Verdict, layer: StackLayer) -> Option<u32> {
     match verdict {
         Verdict::Allow(permit) => {
             permit.deferred().iter().find(|rule| rule.indeterminate).map(|rule| rule.rule)
@@ -131,7 +127,7 @@ impl CallDecision {
     ) -> Self {
         let (verdict, layer) = policy.decide_with(tool, arguments, pinned.pin(), inputs);
         let objections = policy.objections((&verdict, layer), tool, arguments, inputs);
-        let doubted = doubted_rule(&verdict, layer, inputs);
+        let doubted = doubted_rule(&verdict, layer);
         let mut ruled = match verdict {
             Verdict::Allow(permit) => {
                 let mut ruled = Self::allow(&permit);

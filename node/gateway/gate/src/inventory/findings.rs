@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use tollbook_mcp::{Era, ParamHeaders, schema_fault};
 use tollbook_policy::{Schema, ToolDefinition, folded};
 use tollbook_state::State;
-use tollbook_state::command::{Definition, RELEASE_2_0, ServerId};
+use tollbook_state::command::{Definition, ServerId};
 
 use super::ListedTool;
 
@@ -62,7 +62,6 @@ pub(super) struct Examiner {
     by_key: HashMap<String, Vec<usize>>,
     /// The names of this server's tools, and their endings: `update_issue` of `jira_update_issue`.
     own_names: HashSet<String>,
-    notes_invalid: bool,
     /// The size limit for one definition's text, and the remaining budget for all texts.
     room: (usize, usize),
     schema_bytes: usize,
@@ -75,8 +74,6 @@ impl Examiner {
             neighbours: Neighbour::all(state, server),
             by_key: HashMap::new(),
             own_names: state.tools.of_server(server).map(|tool| tool.name.clone()).collect(),
-
-            notes_invalid: state.version() >= RELEASE_2_0,
             room: state.definition_limits(),
             schema_bytes: 0,
         }
@@ -128,11 +125,8 @@ impl Examiner {
         let hidden = hidden.then(|| HIDDEN.to_owned());
         let findings = [hidden, self.similar_name(tool), self.steering(tool)];
         examined.findings.extend(findings.into_iter().flatten());
-        if self.notes_invalid {
-            let fault = schema_fault(text, Era::Legacy);
-            examined.findings.extend(fault.map(|fault| format!("invalid: {fault}")));
-        }
-
+        let fault = schema_fault(text, Era::Legacy);
+        examined.findings.extend(fault.map(|fault| format!("invalid: {fault}")));
         examined.findings.extend(self.same_name(tool));
         examined.findings.extend(self.unchecked(tool));
 

@@ -4,8 +4,8 @@
 use tollbook_mcp::edit::{self, quoted};
 use tollbook_mcp::skills::SkillManifest;
 use tollbook_state::command::{
-    Definition, INSTRUCTIONS_NAME, ListScope, Listing, OnChange, RELEASE_2_0, SKILL_PREFIX,
-    ServerId, ToolCommand,
+    Definition, INSTRUCTIONS_NAME, ListScope, Listing, OnChange, SKILL_PREFIX, ServerId,
+    ToolCommand,
 };
 use tollbook_state::{State, ToolState, limits};
 
@@ -27,7 +27,7 @@ pub(crate) async fn instructions(
     let text = text.and_then(|json| definition(INSTRUCTIONS_NAME, "description", json));
     record(gateway, server, ListScope::Instructions, &Vec::from_iter(&text), true).await;
     gateway.replica.read(|state| {
-        if state.version() < RELEASE_2_0 || is_accepted(state, server, text.as_ref()?) {
+        if is_accepted(state, server, text.as_ref()?) {
             return listed.map(str::to_owned);
         }
         // The accepted instructions may be about another user.
@@ -82,9 +82,6 @@ async fn record(
     is_last: bool,
 ) {
     let listing = gateway.replica.read(|state| {
-        if state.version() < RELEASE_2_0 {
-            return None;
-        }
         let (bytes_max, mut room) = state.definition_limits();
         let mut tools = Vec::new();
         for text in texts.iter().filter(|text| is_news(state, server, text)).take(limits::TOOLS) {

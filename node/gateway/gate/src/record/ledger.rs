@@ -319,8 +319,8 @@ impl Ledger {
                 facts.found.checks.reason = Box::pin(reason).await;
             }
         }
-        let known = (grant.settings(&self.replica).cluster_version, grant.evidence(&self.replica));
-        let (command, missing) = intents::command(known, grant, calls, &committers, kept, decided);
+        let sender = grant.evidence(&self.replica);
+        let (command, missing) = intents::command(sender, grant, calls, &committers, kept, decided);
         if let Some(elements) = self.counted_denials(grant, calls, &command) {
             return Err(self.denied(grant, calls, elements, messages));
         }

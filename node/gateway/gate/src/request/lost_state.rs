@@ -5,8 +5,8 @@
 //! lifecycle of stdio processes detects the end of a process while its node runs.
 
 use tollbook_mcp::methods::TOOLS_CALL;
-use tollbook_state::command::{CallerKey, Command, RELEASE_2_0, StateHolder};
-use tollbook_state::{State, limits};
+use tollbook_state::command::{CallerKey, Command, StateHolder};
+use tollbook_state::limits;
 
 use crate::answer::refusal::Refusal;
 use crate::answer::stdio::StdioRefusal;
@@ -34,15 +34,9 @@ pub(super) async fn check(gateway: &Gateway, grant: &Grant, call: &Call) -> Resu
     let key = callers.key(grant.id, client_session(call));
     let local = callers.find(key);
     let replica = &gateway.replica;
-    let is_current = match grant.stored_holder(replica, key) {
-        Some((stored, written)) => {
-            stored == id && replica.applied_time().0.saturating_sub(written.0) < RENEW_AFTER_US
-        }
-        None => {
-            grant.settings(replica).cluster_version < RELEASE_2_0
-                && local.is_some_and(|local| local.id == id)
-        }
-    };
+    let is_current = grant.stored_holder(replica, key).is_some_and(|(stored, written)| {
+        stored == id && replica.applied_time().0.saturating_sub(written.0) < RENEW_AFTER_US
+    });
     if local.and_then(|local| local.told).is_some_and(|told| call.received() <= told) {
         return Err(LOST);
     }
@@ -75,11 +69,8 @@ async fn store(
     });
     let told = if is_lost { Some(gateway.clock.moment()) } else { local.and_then(|it| it.told) };
     callers.put(key, LocalHolder { id, told });
-    let mut stored = Ok(());
-    if gateway.replica.read(State::version) >= RELEASE_2_0 {
-        let holder = StateHolder { id, sealed_session: sealed_session(gateway, grant, call) };
-        stored = gateway.ledger.put(&Command::HolderPut(key, holder)).await;
-    }
+    let holder = StateHolder { id, sealed_session: sealed_session(gateway, grant, call) };
+    let stored = gateway.ledger.put(&Command::HolderPut(key, holder)).await;
     if is_lost {
         // The caller learns of the loss only now, and may have sent further calls meanwhile.
         callers.put(key, LocalHolder { id, told: Some(gateway.clock.moment()) });

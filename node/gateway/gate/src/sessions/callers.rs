@@ -87,6 +87,7 @@ impl Callers {
         };
         SessionStart::of(session).is_some_and(|start| {
             let began_here = session.owner == Some(self.node) && start.time >= self.started;
+            // A client can hold a session from before an upgrade, whose calls left no row.
             began_here && !self.holders.is_full()
                 || start.cluster_version >= RELEASE_2_0 && state.remembers_callers_since(start.time)
         })

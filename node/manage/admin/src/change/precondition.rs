@@ -3,7 +3,6 @@
 //! The node checks the header first, to refuse early. The state machine then checks that the object
 //! has not changed since, so that only one of several simultaneous requests succeeds.
 
-use tollbook_state::command::RELEASE_2_0;
 use tollbook_state::{NamedObject, State};
 
 use crate::AdminContext;
@@ -67,7 +66,6 @@ pub(crate) fn while_unchanged(
     state: &State,
     object: &NamedObject,
 ) -> AdminContext {
-    // Members of an earlier release cannot check it, and these changes must not wait for them.
-    let precondition = (state.version() >= RELEASE_2_0).then(|| state.unchanged(object));
+    let precondition = state.unchanged(object);
     AdminContext { replica: context.replica.with_precondition(precondition), ..context.clone() }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use tollbook_state::catalog::{GrantChange, StateChange, TeamChange};
-use tollbook_state::command::{Command, GrantId, RELEASE_2_0};
+use tollbook_state::command::{Command, GrantId};
 use tollbook_state::{ChangeTrial, Grant, State, needed_capture};
 
 use super::checks::listed;
@@ -74,9 +74,6 @@ pub(crate) fn compare(
     after: &State,
     commands: &[Command],
 ) -> Result<(), AccessRefusal> {
-    if before.version() < RELEASE_2_0 {
-        return Ok(());
-    }
     let affected = AffectedObjects::by(commands);
     if affected.has_teams || !affected.policies.is_empty() {
         check_capture(before, after)?;

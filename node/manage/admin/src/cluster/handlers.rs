@@ -18,7 +18,7 @@ use tollbook_control::cluster::status::NodeReport;
 use tollbook_control::cluster::{ca_rotation, membership};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_raft::{ChangeError, Member, MemberChange, MemberStatus, NodeId};
-use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, Micros, RELEASE_2_0};
+use tollbook_state::command::{Command, JoinTokenId, JoinTokenPut, MIN_SERVING_VERSION, Micros};
 
 use crate::AdminContext;
 use crate::change::submit;
@@ -151,7 +151,8 @@ pub(crate) async fn renew_authority(
     State(context): State<Arc<AdminContext>>,
     Extension(admin): Extension<Actor>,
 ) -> Result<Response, AdminApiError> {
-    submit::check_version(&context, RELEASE_2_0)?;
+    // The cluster's routes are open below the serving version, where a rotation cannot be stored.
+    submit::check_version(&context, MIN_SERVING_VERSION)?;
     submit::action(&context, &admin, "rotate the cluster CA".to_owned()).await?;
     tracing::info!(actor = admin.0, "a cluster CA rotation was requested");
     let fingerprint = ca_rotation::renew(&context.probe).await?;

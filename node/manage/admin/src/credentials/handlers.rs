@@ -24,7 +24,7 @@ use tollbook_upstream::tls::{ClientIdentity, TlsFileFault};
 use crate::change::checks;
 use crate::change::effects;
 use crate::change::keys::KeysNeeded;
-use crate::change::submit::{self, check_version};
+use crate::change::submit;
 use crate::web::guard::Actor;
 use crate::web::paging::{self, PageParams};
 use crate::web::problem::{self, AdminApiError};
@@ -33,8 +33,6 @@ use crate::{AdminContext, servers};
 
 /// Attempts to store a credential that other requests are changing concurrently.
 const TRIES: usize = 8;
-/// The cluster version from which every node can use a credential of several lines.
-const SEVERAL_LINES: u16 = 13;
 
 /// Whose credential is meant; none: everybody's.
 #[derive(Deserialize, JsonSchema)]
@@ -108,11 +106,8 @@ pub(crate) async fn set(
     let value = SecretValue::parse(new.value.as_bytes(), &reference);
     let value = value.map_err(AdminApiError::CredentialValue)?;
     respond::catch_up(&context).await?;
-    if let SecretValue::Lines(_) = value {
-        check_version(&context, SEVERAL_LINES)?;
-        if needs_one_line(&context, &reference) {
-            return Err(AdminApiError::CredentialValue(SecretError::SeveralLines { reference }));
-        }
+    if matches!(value, SecretValue::Lines(_)) && needs_one_line(&context, &reference) {
+        return Err(AdminApiError::CredentialValue(SecretError::SeveralLines { reference }));
     }
     check_certificate(&context, &reference, &value)?;
     submit::create_keys(&context, &admin, KeysNeeded::VAULT).await?;

@@ -136,7 +136,7 @@ pub(crate) async fn create(
     commands.extend(context.replica.read(bind)?);
     if new.isolated {
         let grant = (GrantId(token.id()), new.owner.as_deref());
-        commands.push(context.replica.read(|it| operations::isolate(it, &admin.0, grant, true))?);
+        commands.push(operations::isolate(&admin.0, grant, true)?);
     }
     commands.extend(context.replica.read(more)?.into_iter().chain(ticket));
     let title = format!("create grant {}", new.name);
@@ -353,7 +353,7 @@ pub(crate) async fn set(
     if let Some(is_isolated) = isolated {
         commands.push(context.replica.read(|state| {
             let whole = (state.token_holder(&grant).id, grant.owner.as_deref());
-            operations::isolate(state, actor, whole, is_isolated)
+            operations::isolate(actor, whole, is_isolated)
         })?);
     }
     match &commands[..] {

@@ -6,7 +6,7 @@ use tollbook_api::GrantBinding;
 use tollbook_gate::sender::{canonical_identity, parse_network};
 use tollbook_gate::token::{Token, TokenClass};
 use tollbook_identity::tickets::TicketPurpose;
-use tollbook_state::command::{AccessCommand, GrantOption, RELEASE_2_0, TokenHash};
+use tollbook_state::command::{AccessCommand, GrantOption, TokenHash};
 use tollbook_state::command::{
     Command, ConsoleCommand, GrantId, GrantPut, Micros, SenderBinding, SenderCommand, ServerId,
     TicketHolder,
@@ -97,7 +97,6 @@ pub(crate) fn update(actor: &str, grant: &Grant, change: impl FnOnce(&mut GrantP
 
 /// Builds the command that states or withdraws that a grant, given with its user, stands alone.
 pub(crate) fn isolate(
-    state: &State,
     actor: &str,
     holder: (GrantId, Option<&str>),
     is_isolated: bool,
@@ -106,7 +105,6 @@ pub(crate) fn isolate(
     if is_isolated && owner.is_some() {
         return Err(AccessRefusal::IsolatedWithUser.into());
     }
-    checks::version(state, RELEASE_2_0)?;
     Ok(AccessCommand::Isolate { actor: actor.to_owned(), grant, is_isolated }.into())
 }
 

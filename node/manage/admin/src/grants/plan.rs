@@ -81,12 +81,7 @@ impl Planner<'_> {
         }
         if wanted.isolated != (old.and_then(Grant::isolation) == Some(ReachOrigin::Stated)) {
             let owner = wanted.owner.as_deref();
-            let command = operations::isolate(
-                self.state,
-                &self.context.actor,
-                (grant, owner),
-                wanted.isolated,
-            );
+            let command = operations::isolate(&self.context.actor, (grant, owner), wanted.isolated);
             let command = self.at(&["grants", name, "isolated"], command);
             self.planned.commands.extend(command);
         }

@@ -144,11 +144,11 @@ async fn put(
     let context = change.context;
     let name = change.name;
     put.expected = held_to;
-    let keys = context.replica.read(|state| {
+    context.replica.read(|state| {
         hooks::check_revision(state, &name, &put.text)?;
-        guardrails::operations::check_revision(state, &name, &put.text)?;
-        operations::admit(state, &policy)
+        guardrails::operations::check_revision(state, &name, &put.text)
     })?;
+    let keys = operations::keys_needed(&policy);
     warnings.extend(operations::findings(
         &fit(&context, &put, unlisted).await?.unless_refused()?.findings,
     ));

@@ -6,12 +6,10 @@ use tollbook_api::{Finding, PolicyDifference};
 use tollbook_audit::text_files::without_mark;
 use tollbook_gate::decide::policies::policy_put;
 use tollbook_policy::json::{Json, ProfileLimits, parse};
-use tollbook_policy::{
-    LanguageVersion, Policy, check_among, diff, only_restricts, redacts_before_check,
-};
+use tollbook_policy::{Policy, check_among, diff, only_restricts, redacts_before_check};
 use tollbook_state::State;
 use tollbook_state::catalog::StateChange;
-use tollbook_state::command::{ChangeKind, Command, PolicyPut, RELEASE_2_0};
+use tollbook_state::command::{ChangeKind, Command, PolicyPut};
 
 use crate::change::checks;
 use crate::change::keys::KeysNeeded;
@@ -34,12 +32,9 @@ pub(crate) fn compile(
     Ok((policy_put(actor, name, text, &policy), policy))
 }
 
-/// Rejects a policy that not every node can load. Returns the keys that the policy needs.
-pub(crate) fn admit(state: &State, policy: &Policy) -> Result<KeysNeeded, AdminApiError> {
-    if policy.language() == LanguageVersion::Release2_0 {
-        checks::version(state, RELEASE_2_0)?;
-    }
-    Ok(KeysNeeded { vault: policy.asks(), payloads: policy.captures() || policy.reads_claims() })
+/// The keys that must exist before the policy is stored.
+pub(crate) fn keys_needed(policy: &Policy) -> KeysNeeded {
+    KeysNeeded { vault: policy.asks(), payloads: policy.captures() || policy.reads_claims() }
 }
 
 /// The policy revision that a command applies.

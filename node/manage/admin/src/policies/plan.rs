@@ -47,8 +47,7 @@ impl Planner<'_> {
                 let Finding { line, message, .. } = warning;
                 self.warn(format!("policy `{name}`, line {line}: {message}"));
             }
-            let keys = self.at(&["policies", &put.name], operations::admit(self.state, &policy));
-            self.planned.keys.add(keys.unwrap_or_default());
+            self.planned.keys.add(operations::keys_needed(&policy));
             let kind = operations::change_kind(self.state, &put);
             let change = ProposedChange::Policy(put);
             self.push(ConsoleCommand::Propose(String::new(), change, kind));
@@ -142,8 +141,6 @@ impl Planner<'_> {
         for Finding { line, message, .. } in operations::findings(policy.warnings()) {
             self.warn(format!("shadow of policy `{name}`, line {line}: {message}"));
         }
-        let admitted = operations::admit(self.state, &policy);
-        self.at(&["shadows", name], admitted);
         self.push(ShadowCommand::Put {
             actor: put.actor,
             name: put.name,

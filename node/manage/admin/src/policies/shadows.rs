@@ -74,8 +74,7 @@ pub(crate) async fn apply(
     respond::catch_up(context).await?;
     context.replica.read(|state| {
         operations::check_exists(state, name)?;
-        crate::guardrails::operations::check_revision(state, name, &put.text)?;
-        operations::admit(state, &policy).map(drop)
+        crate::guardrails::operations::check_revision(state, name, &put.text)
     })?;
     // A shadow enforces nothing, so its unmatched rules are only warnings.
     let fit = handlers::fit(context, &put, super::fit::Unlisted(true)).await?;

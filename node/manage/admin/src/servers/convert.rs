@@ -14,8 +14,8 @@ use tollbook_control::oauth_expiry::connection_expiry;
 use tollbook_control::{inherited, literal_keys};
 use tollbook_identity::oauth::broker;
 use tollbook_state::command::{
-    Connector, OnChange, RELEASE_2_0, ReachOrigin, ServerId, ServerOption, Statefulness,
-    StdioOption, Transport, Upstream,
+    Connector, OnChange, ReachOrigin, ServerId, ServerOption, Statefulness, StdioOption, Transport,
+    Upstream,
 };
 use tollbook_state::{Server, State, server_tokens};
 use tollbook_upstream::routes::RouteError;
@@ -33,7 +33,6 @@ pub(super) fn upstream(
     new: api::ServerNew,
     old: Option<&Upstream>,
     mode: StdioMode,
-    cluster_version: u16,
 ) -> Result<Upstream, AdminApiError> {
     let timeout = timeout_seconds(&new, old)?;
     let mut options = options(&new, old)?;
@@ -95,8 +94,6 @@ pub(super) fn upstream(
             let wanted = new.sandbox.or_else(|| old.map(sandbox::shown)).unwrap_or_default();
             let mut options =
                 sandbox::stored(wanted, SandboxDefaults { stdio: &stdio, old, mode })?;
-            // Older members cannot store the statement, so it counts as inherited.
-            options.retain(|it| cluster_version >= RELEASE_2_0 || !is_statement(it));
             options.extend(statefulness(&stdio.command, new.state, old).map(StdioOption::State));
             options.extend(timeout.map(StdioOption::CallTimeout));
             stdio_upstream(stdio, options)
@@ -107,10 +104,6 @@ pub(super) fn upstream(
 
 fn pairs(list: Vec<HeaderReference>) -> Vec<(String, String)> {
     list.into_iter().map(|of| (of.name, of.from)).collect()
-}
-
-const fn is_statement(option: &StdioOption) -> bool {
-    matches!(option, StdioOption::Opened(_))
 }
 
 fn stdio_upstream(stdio: StdioOptions, options: Vec<StdioOption>) -> Upstream {

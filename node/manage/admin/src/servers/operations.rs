@@ -11,8 +11,7 @@ use tollbook_control::literal_keys;
 use tollbook_policy::placeholders;
 use tollbook_state::catalog::StateChange;
 use tollbook_state::command::{
-    Command, OnChange, RELEASE_2_0, ServerId, ServerPut, StdioOption, ToolCommand, Upstream,
-    is_plain_remote,
+    Command, OnChange, ServerId, ServerPut, StdioOption, ToolCommand, Upstream, is_plain_remote,
 };
 use tollbook_state::{Server, State};
 use tollbook_upstream::Target;
@@ -45,8 +44,7 @@ pub(crate) fn put(
         return Err(AdminApiError::ServerNameTaken { name });
     }
     let wants_plain_http = new.plain_http;
-    let upstream =
-        convert::upstream(new, old.map(|old| &old.upstream), stdio.mode, state.version())?;
+    let upstream = convert::upstream(new, old.map(|old| &old.upstream), stdio.mode)?;
     // First, because other errors may quote a part of the definition.
     let (_, fields) = literal_keys::hidden(&upstream);
     if !fields.is_empty() {
@@ -88,12 +86,6 @@ fn check_usable(
     if let Route::Stdio(server) = &route {
         stdio.check(server).map_err(AdminApiError::StdioRefused)?;
     }
-    if let Some(stdio) = upstream.stdio()
-        && stdio.command.iter().any(|word| without_own_variables(word, stdio.environment) != *word)
-    {
-        checks::version(state, RELEASE_2_0)?;
-    }
-
     if state.connectors.get(&id).is_some() {
         oauth_target(route)?;
     }

@@ -3,9 +3,7 @@
 use url::Url;
 
 use tollbook_state::State;
-use tollbook_state::command::{
-    RELEASE_2_0, ReachOrigin, ServerId, ServerOption, Upstream, is_plain_remote,
-};
+use tollbook_state::command::{ReachOrigin, ServerId, ServerOption, Upstream, is_plain_remote};
 
 use crate::web::problem::{AdminApiError, SecretExposure};
 
@@ -27,11 +25,8 @@ pub(super) fn permitted(
     };
     match origin {
         None if is_needed => Err(SecretExposure::PlainHttp.into()),
-        // Older members cannot store it. The rise of the version adds it as inherited.
-        Some(origin) if state.version() >= RELEASE_2_0 => {
-            Ok(upstream.with_option(ServerOption::PlainHttp(origin)))
-        }
-        Some(_) | None => Ok(upstream),
+        None => Ok(upstream),
+        Some(origin) => Ok(upstream.with_option(ServerOption::PlainHttp(origin))),
     }
 }
 

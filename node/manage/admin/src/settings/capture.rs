@@ -12,13 +12,13 @@ use tollbook_api::{CaptureChange, CaptureConfig, CaptureStatus, PlanItem};
 use tollbook_audit::actions::ObjectKind;
 use tollbook_base::units::{read_duration, write_duration, write_size};
 use tollbook_state::command::Permission::{Administer, Read};
-use tollbook_state::command::{CaptureLevel, CaptureSetting, Command, RELEASE_2_0};
+use tollbook_state::command::{CaptureLevel, CaptureSetting, Command};
 use tollbook_state::limits::PAYLOAD_BYTES;
 use tollbook_state::{NamedObject, State};
 
 use crate::AdminContext;
 use crate::change::keys::KeysNeeded;
-use crate::change::{checks, precondition, submit};
+use crate::change::{precondition, submit};
 use crate::declarative::items::compared;
 use crate::declarative::plan::Planner;
 use crate::web::guard::Actor;
@@ -91,9 +91,6 @@ fn checked(
     change: &CaptureChange,
 ) -> Result<(CaptureSetting, KeysNeeded), AdminApiError> {
     let setting = changed(state.capture(), change).map_err(AdminApiError::Capture)?;
-    if setting.limit_bytes == CaptureSetting::REQUEST_LIMIT {
-        checks::version(state, RELEASE_2_0)?;
-    }
     let keys = KeysNeeded { vault: false, payloads: setting.level > CaptureLevel::None };
     Ok((setting, keys))
 }
@@ -160,8 +157,8 @@ fn capture_change(wanted: &CaptureConfig) -> Result<CaptureChange, AdminApiError
 }
 
 /// The default limit is left out, so that files follow it when it changes.
-pub(super) fn config(setting: CaptureSetting, version: u16) -> CaptureConfig {
-    let is_default = setting.limit_bytes == CaptureSetting::off(version).limit_bytes;
+pub(super) fn config(setting: CaptureSetting) -> CaptureConfig {
+    let is_default = setting.limit_bytes == CaptureSetting::REQUEST_LIMIT;
     CaptureConfig {
         level: Some(setting.level.name().to_owned()),
         limit: (!is_default).then(|| write_size(setting.limit_bytes.into())),
@@ -172,7 +169,7 @@ pub(super) fn config(setting: CaptureSetting, version: u16) -> CaptureConfig {
 pub(super) fn describe(state: &State, new: CaptureSetting) -> PlanItem {
     let old = state.capture();
     let shown = |setting| {
-        let config = config(setting, state.version());
+        let config = config(setting);
         CaptureConfig { limit: config.limit.or_else(|| Some("default".to_owned())), ..config }
     };
     let mut item = compared("setting", "capture", Some(&shown(old)), &shown(new));

@@ -7,8 +7,7 @@ use tollbook_identity::oauth::rules::Rules;
 use tollbook_identity::oauth::rules::team_grants;
 use tollbook_oauth::error::OAuthError;
 use tollbook_state::State;
-use tollbook_state::command::{Command, OAuthCommand};
-use tollbook_state::command::{RELEASE_2_0, TeamCommand};
+use tollbook_state::command::{Command, OAuthCommand, TeamCommand};
 
 use crate::change::checks::{self, listed};
 use crate::web::problem::AdminApiError;
@@ -26,9 +25,6 @@ pub(crate) fn put(
     let rules = Rules::parse(text)?;
     check_untagged(&rules)?;
     rules.check_new()?;
-    if rules.lets_a_team_reach_everyone() {
-        checks::version(state, RELEASE_2_0)?;
-    }
     // Store normalized JSON, so that a whitespace change does not invalidate users' tokens.
     let document: Value = serde_json::from_str(text).map_err(AdminApiError::Json)?;
     // The teams' rules may need the groups claim.

@@ -38,7 +38,7 @@ pub(super) async fn put(
     let (put, reach) = context.replica.read(|state| {
         let reach = operations::with_settings(state.access.team_reach(&name), &config);
         let put = operations::put(&admin.0, &name, &config)?;
-        Ok::<_, AdminApiError>((put, operations::put_reach(state, &admin.0, &name, reach)?))
+        Ok::<_, AdminApiError>((put, operations::put_reach(state, &admin.0, &name, reach)))
     })?;
     let title = format!("set team {name}");
     problem::done(match reach {

@@ -4,8 +4,8 @@ use tollbook_api::{Team, TeamConfig, TeamMove};
 use tollbook_audit::actions::ObjectKind;
 use tollbook_control::inherited::{self, InheritedReach};
 use tollbook_state::command::{
-    AccessCommand, Command, GuardrailScope, RELEASE_2_0, ReachOrigin, TeamCapture, TeamCommand,
-    TeamObject, TeamReach,
+    AccessCommand, Command, GuardrailScope, ReachOrigin, TeamCapture, TeamCommand, TeamObject,
+    TeamReach,
 };
 use tollbook_state::errors::TeamFault;
 use tollbook_state::{NamedObject, State, is_name_of_team, is_team_name};
@@ -79,13 +79,12 @@ pub(crate) fn put_reach(
     actor: &str,
     name: &str,
     reach: TeamReach,
-) -> Result<Option<Command>, AdminApiError> {
+) -> Option<Command> {
     if reach == state.access.team_reach(name) {
-        return Ok(None);
+        return None;
     }
-    checks::version(state, RELEASE_2_0)?;
     let put = AccessCommand::TeamReachPut { actor: actor.to_owned(), team: name.to_owned(), reach };
-    Ok(Some(put.into()))
+    Some(put.into())
 }
 
 pub(crate) fn shown(state: &State, name: &str) -> Result<Team, AdminApiError> {

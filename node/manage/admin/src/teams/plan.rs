@@ -43,8 +43,7 @@ impl Planner<'_> {
         };
         let mut reach = operations::with_settings(inherited, config);
         let put = operations::put_reach(self.state, &self.context.actor, name, reach);
-        let put = self.at(&["teams", name], put);
-        self.planned.commands.extend(put.flatten());
+        self.planned.commands.extend(put);
         let sso = self.wanted.sso.as_ref();
         reach.has_all_users &= sso.and_then(|it| it.get("team_groups")?.get(name)).is_none();
         for reach in inherited::of_team(name, reach) {

@@ -13,8 +13,7 @@ use tollbook_audit::dir::Records;
 use tollbook_audit::read::RecordKind;
 use tollbook_audit::trust::{Trust, single_signer_text_of};
 use tollbook_state::command::{
-    Command, LockCommand, LockId, LockSource, LockTarget, LockTerms, LogLoss, RELEASE_2_0,
-    RecoveryCommand,
+    Command, LockId, LockSource, LockTarget, LockTerms, LogLoss, RecoveryCommand,
 };
 use tollbook_state::{GATEWAY_ACTOR, State};
 use tollbook_upstream::with_causes;
@@ -119,18 +118,14 @@ async fn record(audit_log: &AuditLog, lost: &LostRecords) {
     let log = audit_log.identity.dir.log();
     let explain = move || Ok(loss.first.is_some_and(|first| is_lost_by_recovery(&log, first)));
     let is_explained = on_thread(explain).await.unwrap_or(false);
+    if is_explained && known.is_some() {
+        return;
+    }
     let actor = GATEWAY_ACTOR.to_owned();
     let terms = lock_terms(&loss);
     let has_lock = cluster.read(|state| state.locks.get(terms.id).is_some());
-    let command: Command = match (is_explained, cluster.read(State::version) >= RELEASE_2_0) {
-        (true, true) if known.is_none() => {
-            RecoveryCommand::LossFound { actor, loss, lock: None }.into()
-        }
-        (false, true) => RecoveryCommand::LossFound { actor, loss, lock: Some(terms) }.into(),
-        // The state cannot store the loss yet, so this lock comes back if it is removed.
-        (false, false) if !has_lock => LockCommand::Add { actor, terms }.into(),
-        (true, _) | (false, false) => return,
-    };
+    let lock = if is_explained { None } else { Some(terms) };
+    let command = Command::from(RecoveryCommand::LossFound { actor, loss, lock });
     if !is_explained && !has_lock {
         tracing::error!(
             lost = lost_range(&loss),

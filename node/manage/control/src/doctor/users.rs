@@ -1,7 +1,6 @@
 //! Reports user names that differ only in letter case, offboarded users with access, and grants
 //! that need a user.
 
-use tollbook_state::command::RELEASE_2_0;
 use tollbook_state::{NameCollision, State};
 
 use tollbook_api::Diagnosis;
@@ -45,9 +44,6 @@ fn offboarded_with_access(state: &State) -> Option<Diagnosis> {
 
 /// Two changes that are each accepted can lead here if they cross.
 fn grants_needing_user(state: &State) -> Option<Diagnosis> {
-    if state.version() < RELEASE_2_0 {
-        return None;
-    }
     let alone = state.grants_needing_user(state.grants.after_label(""));
     let grants = listed(alone.iter().map(|(grant, _)| &*grant.label))?;
     let message = format!(

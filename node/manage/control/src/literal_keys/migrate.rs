@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollbook_gate::gateway::Gateway;
-use tollbook_state::command::{Command, RELEASE_2_0, ServerPut};
+use tollbook_state::command::{Command, ServerPut};
 use tollbook_state::{CommandResult, GATEWAY_ACTOR, Server, State};
 use tollbook_upstream::routes::Route;
 use tollbook_upstream::secret::{Reference, SecretValue};
@@ -20,27 +20,22 @@ pub async fn watch(vault: Arc<Vault>, gateway: Arc<Gateway>) {
     let health = &gateway.health;
     let mut has_warned = false;
     loop {
-        if gateway.replica.read(State::version) >= RELEASE_2_0 {
-            let state = gateway.replica.copy();
-            // Thousands of servers take too long for the thread that Raft runs on.
-            let next = tokio::task::spawn_blocking(move || next_move(&state)).await;
-            let Ok(Some((put, keys))) = next else {
-                return;
+        let state = gateway.replica.copy();
+        // Thousands of servers take too long for the thread that Raft runs on.
+        let next = tokio::task::spawn_blocking(move || next_move(&state)).await;
+        let Ok(Some((put, keys))) = next else {
+            return;
+        };
+        if gateway.members.status().leads {
+            let moving = Box::pin(commit(&vault, &gateway, put, &keys));
+            let reason = match health.stopping.run_until_cancelled(moving).await {
+                None => return,
+                Some(Ok(CommandResult::Put { .. })) => continue,
+                Some(Ok(refusal)) => refusal.to_string(),
+                Some(Err(error)) => error.to_string(),
             };
-            if gateway.members.status().leads {
-                let moving = Box::pin(commit(&vault, &gateway, put, &keys));
-                let reason = match health.stopping.run_until_cancelled(moving).await {
-                    None => return,
-                    Some(Ok(CommandResult::Put { .. })) => continue,
-                    Some(Ok(refusal)) => refusal.to_string(),
-                    Some(Err(error)) => error.to_string(),
-                };
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(
-                        reason,
-                        "cannot move a server's keys into the credential store yet"
-                    );
-                }
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(reason, "cannot move a server's keys into the credential store yet");
             }
         }
         if health.stops_within(CHECK_EVERY).await {

@@ -250,11 +250,6 @@ impl Rules {
         Ok(rules)
     }
 
-    /// Whether `team_groups` has `*`, which nodes of 1.2.0 take for the name of a group.
-    pub fn lets_a_team_reach_everyone(&self) -> bool {
-        self.team_groups.iter().flat_map(BTreeMap::values).flatten().any(|it| it == "*")
-    }
-
     /// Additional checks for a new document. One that an earlier release stored need not pass them.
     pub fn check_new(&self) -> Result<(), RulesError> {
         let can_match = self.redirects.iter().all(|entry| redirects::can_match(entry));

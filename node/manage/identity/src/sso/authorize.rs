@@ -12,6 +12,7 @@ use tollbook_gate::inbound::is_aggregate_path;
 use tollbook_gate::listen::ALL_SERVERS;
 use tollbook_state::command::ServerId;
 
+use super::client_auth::sign_in_hash;
 use super::clients::is_loopback;
 use super::flow::{BuiltinClient, Flow, FlowStep, WaitingClient, lost};
 use super::proofs::bound_challenge;
@@ -44,7 +45,7 @@ impl AuthorizationServer {
             _ => self.client(id, &provider).await?,
         };
         let client = WaitingClient {
-            id: self.sign_in_hash(id, known.keys.is_some()),
+            id: sign_in_hash(id, known.keys.is_some()),
             name: known.name(),
             redirect: known.redirect(asked.get("redirect_uri"), &provider.rules)?,
             state: asked.get("state").map(str::to_owned),

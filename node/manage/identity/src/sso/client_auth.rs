@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use tollbook_gate::issuers::VerifiedJwt;
 use tollbook_state::Micros;
-use tollbook_state::command::{IssuerUse, RELEASE_2_0, SenderCommand, UsedProof};
+use tollbook_state::command::{IssuerUse, SenderCommand, UsedProof};
 use tollbook_tokens::fault::JwtFault;
 use tollbook_tokens::jwt::UnverifiedJwt;
 
@@ -47,6 +47,19 @@ pub(super) fn client_hash(id: &str, is_confidential: bool) -> [u8; 32] {
         && is_confidential
     {
         *start = CONFIDENTIAL;
+    }
+    hash
+}
+
+/// The [`client_hash`] for a sign-in with refresh tokens, which also marks a public client that has
+/// a document.
+pub(super) fn sign_in_hash(id: &str, is_confidential: bool) -> [u8; 32] {
+    let mut hash = client_hash(id, is_confidential);
+    if let Some(start) = hash.first_chunk_mut()
+        && !is_confidential
+        && url::Url::parse(id).is_ok()
+    {
+        *start = WITH_DOCUMENT;
     }
     hash
 }
@@ -154,21 +167,7 @@ impl AuthorizationServer {
         Ok(verified)
     }
 
-    /// The [`client_hash`] for a sign-in with refresh tokens, which also marks a public client that
-    /// has a document.
-    pub(super) fn sign_in_hash(&self, id: &str, is_confidential: bool) -> [u8; 32] {
-        let mut hash = client_hash(id, is_confidential);
-        if let Some(start) = hash.first_chunk_mut()
-            && !is_confidential
-            && url::Url::parse(id).is_ok()
-            && self.broker.store.replica.read(|state| state.version() >= RELEASE_2_0)
-        {
-            *start = WITH_DOCUMENT;
-        }
-        hash
-    }
-
-    /// The [`Self::sign_in_hash`] of a request's client; `None` if the request names no client.
+    /// The [`sign_in_hash`] of a request's client; `None` if the request names no client.
     pub(super) async fn client_of(
         &self,
         form: &Parameters,
@@ -195,7 +194,7 @@ impl AuthorizationServer {
                 Ok(None) | Err(_) => {}
             }
         }
-        Ok(Some(self.sign_in_hash(id, false)))
+        Ok(Some(sign_in_hash(id, false)))
     }
 
     async fn authenticate(

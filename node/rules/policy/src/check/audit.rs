@@ -10,7 +10,6 @@ use crate::constant::number;
 use crate::finding::code;
 use crate::json::{Kind, Value};
 use crate::limits;
-use crate::model::LanguageVersion;
 use crate::path::{Path, PathStep};
 
 impl<'d> Checker<'d> {
@@ -40,7 +39,6 @@ impl<'d> Checker<'d> {
             self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });
         let large_bytes = large_bytes.and_then(|bytes| {
-            self.needs(LanguageVersion::Release2_0);
             let fault = "`large_bytes_per_day` must be a whole number of bytes";
             self.or_error(number(bytes).and_then(|it| it.as_whole()), code::CAPTURE, bytes, fault)
         });

@@ -15,9 +15,7 @@ use crate::finding::code;
 use crate::goregex::Finder;
 use crate::json::Value;
 use crate::limits::{AUTOMATON_BYTES, LABEL_BYTES, LABELS, RESULT_RULES};
-use crate::model::{
-    Condition, Find, LanguageVersion, Operator, Predicate, ResultRule, SchemaMode, ToolRules,
-};
+use crate::model::{Condition, Find, Operator, Predicate, ResultRule, SchemaMode, ToolRules};
 use crate::path::Path;
 use crate::place::AllowedUrls;
 
@@ -103,18 +101,7 @@ impl<'d> Checker<'d> {
             Some((_, detector)) => detector,
             None => self.word(value, "the `value` of `has`", code::WORD, &words)?,
         };
-        Some(Predicate::Has(DetectorTest {
-            detector: self.detector(detector),
-            field: field.into(),
-        }))
-    }
-
-    /// Notes the version of the language that a detector needs.
-    fn detector(&mut self, detector: Detector) -> Detector {
-        if detector == Detector::Redactions {
-            self.needs(LanguageVersion::Release2_0);
-        }
-        detector
+        Some(Predicate::Has(DetectorTest { detector, field: field.into() }))
     }
 
     pub(super) fn labels(&mut self, value: Value<'d>) -> Vec<String> {
@@ -198,7 +185,6 @@ impl<'d> Checker<'d> {
     }
 
     fn link_tools(&mut self, tools: Value<'d>, find: &Find) -> Vec<String> {
-        self.needs(LanguageVersion::Release2_0);
         if !matches!(find, Find::Secrets(_)) {
             let message = "only a rule that finds `secrets` takes `keep_links_of`";
             self.findings.error(code::FIND, tools, message.into());
@@ -224,13 +210,11 @@ impl<'d> Checker<'d> {
             }
             ("regex", Some(value), None) => return self.finder(value).map(Find::Regex),
             ("secrets", None, None) => return Some(Find::Secrets(Detector::Secrets)),
-            ("secrets_v2", None, None) => {
-                return Some(Find::Secrets(self.detector(Detector::SecretsV2)));
-            }
+            ("secrets_v2", None, None) => return Some(Find::Secrets(Detector::SecretsV2)),
             ("hidden", None, None) => return Some(Find::Hidden),
             ("cards" | "cards_v2" | "ibans" | "ibans_v2", None, None) => {
                 let (_, detector) = Detector::NAMED.into_iter().find(|(name, _)| *name == word)?;
-                return Some(Find::Payment(self.detector(detector)));
+                return Some(Find::Payment(detector));
             }
             ("check", Some(value), None) => return self.check_name(value).map(Find::Check),
             ("urls", None, except) => {

@@ -81,7 +81,6 @@ impl<'d> Checker<'d> {
             sets: self.sets.values().flatten().cloned().collect(),
             approver_lists: core::mem::take(&mut self.approver_lists),
             controls_tools: self.controls_tools,
-            language: self.language,
             has_parsed_conditions: self.has_parsed_conditions,
         }
     }

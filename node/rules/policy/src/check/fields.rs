@@ -16,7 +16,7 @@ use crate::json::{Json, Kind, Value};
 use crate::known::SetDefinition;
 use crate::limits;
 use crate::marks::MarkDefinition;
-use crate::model::{ApproverList, LanguageVersion};
+use crate::model::ApproverList;
 use crate::path::ARGUMENTS_ROOT;
 
 /// Validates one document and collects the findings.
@@ -32,7 +32,6 @@ pub(super) struct Checker<'d> {
     pub(super) finders: BTreeMap<String, Arc<goregex::Finder>>,
     /// Whether the policy uses any tool control field (see `control.rs`).
     pub(super) controls_tools: bool,
-    pub(super) language: LanguageVersion,
     pub(super) has_parsed_conditions: bool,
     /// The declared sets. An invalid one has been reported, and is `None`.
     pub(super) sets: BTreeMap<String, Option<SetDefinition>>,
@@ -56,7 +55,6 @@ impl<'d> Checker<'d> {
             patterns: BTreeMap::new(),
             finders: BTreeMap::new(),
             controls_tools: false,
-            language: LanguageVersion::default(),
             has_parsed_conditions: false,
             sets: BTreeMap::new(),
             marks: BTreeMap::new(),
@@ -65,10 +63,6 @@ impl<'d> Checker<'d> {
             has_time_zone: false,
             is_new: false,
         }
-    }
-
-    pub(super) fn needs(&mut self, language: LanguageVersion) {
-        self.language = self.language.max(language);
     }
 
     /// Reports each of these fields that an object lacks.

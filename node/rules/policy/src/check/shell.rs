@@ -10,7 +10,7 @@ use tollbook_shell::{BlockedCommand, ShellRule, Synopsis, is_variable_name};
 use super::fields::{Checker, quoted};
 use crate::finding::code;
 use crate::json::{Kind, Value};
-use crate::model::{LanguageVersion, Operator, Predicate};
+use crate::model::{Operator, Predicate};
 use crate::parsed::shell::{ShellCondition, ShellPattern};
 use crate::place::Directories;
 
@@ -65,15 +65,6 @@ impl<'d> Checker<'d> {
             rule.flags.push(Synopsis::of_flags(text, &|name| patterns.contains_key(name))?);
             Ok(())
         });
-        if rule.flags.iter().any(Synopsis::is_wrapper) {
-            self.needs(LanguageVersion::Release2_0);
-        }
-        if flags.is_none() {
-            rule.blocked.iter().any(BlockedCommand::has_later_form);
-        }
-        if blocked.or(expand).is_none() {
-            rule.commands.iter().any(Synopsis::modifies_cwd);
-        }
         self.shell_entries(exclude, "`exclude`", |text| Ok(rule.exclude.add(text)?));
         self.shell_entries(read_only, "`read_only`", |text| Ok(rule.read_only.add(text)?));
         self.shell_entries(variables, "`variables`", |text| {

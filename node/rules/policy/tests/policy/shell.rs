@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use tollbook_policy::{ConditionEdition, LanguageVersion, Policy, Truth, check};
+use tollbook_policy::{ConditionEdition, Policy, Truth, check};
 use tollbook_shell::limits;
 
 use crate::common::{document, load};
@@ -144,7 +144,6 @@ fn from_the_fourth_edition_a_flag_exempts_only_if_its_executable_reads_it() {
         "patterns": {"query": "^select"},
     });
     let policy = load(&text("args", &rule));
-    assert_eq!(policy.language(), LanguageVersion::Release2_0);
     let exempt = "
 true wipe a -n
 true wipe -fn

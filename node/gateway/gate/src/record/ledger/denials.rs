@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollbook_state::command::{CallId, Cause, Command, NotCaptured, OwnerProof, RELEASE_2_0};
+use tollbook_state::command::{CallId, Cause, Command, NotCaptured, OwnerProof};
 use tollbook_state::command::{LimitRow, split_row};
 use tollbook_state::limits::GRANT_REQUESTS_BYTES;
 use tollbook_state::{ApprovalRequest, Bound, Denial, DenialHint, DeniedBy, ElementResult, State};
@@ -60,9 +60,6 @@ impl Ledger {
             return None;
         }
         let state = self.replica.copy();
-        if state.version() < RELEASE_2_0 {
-            return None;
-        }
         let mut elements = state.plain_denials(intent.clone(), self.replica.now())?;
         for (element, call) in elements.iter_mut().zip(calls) {
             if let ElementResult::Denied(denial) = element {

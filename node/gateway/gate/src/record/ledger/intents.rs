@@ -4,7 +4,7 @@ use smol_str::{SmolStr, ToSmolStr as _};
 
 use tollbook_policy::limits::DENIED_BYTES_PER_DAY;
 use tollbook_state::command::{
-    Command, Intent, IntentField, IntentFrom, NotCaptured, RELEASE_2_0, SenderEvidence,
+    Command, Intent, IntentField, IntentFrom, NotCaptured, SenderEvidence,
 };
 use tollbook_state::limits::PAYLOAD_BYTES;
 
@@ -14,17 +14,15 @@ use crate::decide::policies::BatchDecision;
 use crate::grants::Grant;
 use crate::record::uncaptured::why_missing;
 
-/// The intent for a cluster of this version, and why any of its payloads are missing. The three
-/// lists have an item for each call.
+/// The intent, and why any of its payloads are missing. The three lists have an item for each call.
 pub(super) fn command(
-    known: (u16, SenderEvidence),
+    mut sender: SenderEvidence,
     grant: &Grant,
     calls: &[&Call],
     committers: &[Option<Committer>],
     wanted: Vec<WantedEvidence>,
     decided: BatchDecision,
 ) -> (Command, Vec<NotCaptured>) {
-    let (version, mut sender) = known;
     let policy = decided.policy();
     let has_controls = decided.rulings.iter().any(|ruled| ruled.controls.is_some());
     let mut fields = Vec::new();
@@ -50,7 +48,7 @@ pub(super) fn command(
             let budget = decided.denied_bytes_per_day.max(least);
             fields.push(IntentField::DeniedBudget(call.id(), budget));
         }
-        if evidence.is_large && version >= RELEASE_2_0 {
+        if evidence.is_large {
             fields.push(IntentField::LargeBudget(call.id(), decided.large_bytes_per_day));
         }
         if let Some(payload) = evidence.payload {
