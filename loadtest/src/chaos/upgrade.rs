@@ -14,6 +14,8 @@ use clap::Args;
 use serde_json::Value;
 use tempfile::TempDir;
 
+use tollbook_state::command::MAX_CLUSTER_VERSION;
+
 use super::faults::Tally;
 use super::invariants::{self, Run};
 use super::load::{self, Revoked};
@@ -25,6 +27,8 @@ use crate::cluster::proxy::Proxy;
 use crate::cluster::witness::Witness;
 use crate::processes::{HarnessError, executable};
 
+/// The cluster version after the upgrade. The previous build can have the same one.
+const NEWEST_VERSION: Option<u64> = Some(MAX_CLUSTER_VERSION as u64);
 /// Seconds that the old binary may take to reject an upgraded data directory.
 const REFUSED_WITHIN_S: &str = "20";
 /// Part of the error that it must print.
@@ -63,9 +67,9 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, HarnessError> {
     let free = first.grant("free", "free")?;
     // A call to a starting node waits until that is ready, which takes longer with a snapshot.
     let calls = Calls::with_timeout(HEALED_WITHIN);
-    let mut broken = under_load(&nodes, &calls, &holders, &free, || {
-        one_by_one(&upgrade.from, &nodes, &calls, &free)
-    })?;
+    let raises_version = version(&nodes) != NEWEST_VERSION;
+    let mut broken =
+        under_load(&nodes, &calls, &holders, &free, || one_by_one(&nodes, &calls, &free))?;
     broken.extend(nodes.iter().filter_map(Node::ended));
     let asking = features::write(first, &calls)?;
     for holder in &holders {
@@ -78,7 +82,15 @@ fn play(upgrade: &Upgrade, home: &Path) -> Result<Vec<String>, HarnessError> {
     broken.extend(check(&run, &holders, upgrade.limit));
     broken.extend(invariants::shortened(no_call_lost(&run)));
     broken.extend(digests(&run));
-    broken.extend(no_way_back(&upgrade.from, &nodes, &calls, &free, &asking)?);
+    if raises_version {
+        broken.extend(no_way_back(&upgrade.from, &nodes)?);
+    } else {
+        println!("the cluster's version has not risen, so the older program must serve again");
+        for node in &nodes {
+            node.change_stdio(&upgrade.from);
+        }
+    }
+    broken.extend(restart(&nodes, &calls, &free, &asking)?);
     Ok(broken)
 }
 
@@ -139,7 +151,6 @@ fn call_any_node(
 
 /// Upgrades each node as described in docs/how-to/upgrade.md, and checks the cluster after each.
 fn one_by_one(
-    older: &Path,
     nodes: &[Node],
     calls: &Calls,
     free: &GrantAccess,
@@ -162,7 +173,7 @@ fn one_by_one(
         broken.extend(same_audit_logs(nodes)?);
         println!("{} upgraded, all serve after {} ms", node.name, began.elapsed().as_millis());
         if place == 0 {
-            snapshots::exchange(nodes, older)?;
+            snapshots::exchange(nodes)?;
             broken.extend(all_serve(nodes, calls, free));
         }
 
@@ -171,7 +182,7 @@ fn one_by_one(
         }
     }
     let end = Instant::now() + HEALED_WITHIN;
-    while version(nodes) == before {
+    while version(nodes) != NEWEST_VERSION {
         if Instant::now() > end {
             broken.push("the version did not rise after the last node".to_owned());
             return Ok(broken);
@@ -274,14 +285,8 @@ fn digests(run: &Run) -> Vec<String> {
     invariants::shortened(broken)
 }
 
-/// Checks that the old binary rejects each data directory with a reason, and damages nothing.
-fn no_way_back(
-    older: &Path,
-    nodes: &[Node],
-    calls: &Calls,
-    free: &GrantAccess,
-    asking: &GrantAccess,
-) -> Result<Vec<String>, HarnessError> {
+/// Checks that the old binary rejects each data directory with a reason.
+fn no_way_back(older: &Path, nodes: &[Node]) -> Result<Vec<String>, HarnessError> {
     let mut broken = Vec::new();
     for node in nodes {
         let tried = Command::new("timeout")
@@ -297,10 +302,21 @@ fn no_way_back(
         }
     }
     println!("the older program refuses all directories: {}", broken.is_empty());
+    Ok(broken)
+}
+
+/// Starts the stopped nodes, and checks that they serve and have lost nothing.
+fn restart(
+    nodes: &[Node],
+    calls: &Calls,
+    free: &GrantAccess,
+    asking: &GrantAccess,
+) -> Result<Vec<String>, HarnessError> {
+    let mut broken = Vec::new();
     // Start all before waiting, since a node is only ready with a quorum.
     let started: Result<Vec<_>, _> = nodes.iter().map(Node::serve).collect();
     for ready in started? {
-        let late = |_| HarnessError::new("a node was not ready after the older program".into());
+        let late = |_| HarnessError::new("a node was not ready after the restart".into());
         ready.recv_timeout(HEALED_WITHIN).map_err(late)?;
     }
     broken.extend(all_serve(nodes, calls, free));

@@ -3,8 +3,6 @@
 //! A node purges its Raft log within seconds once the payloads in it have expired. With a short
 //! retention, a follower that was stopped for a while can therefore only catch up by a snapshot.
 
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::cluster::CHECK_EVERY;
@@ -36,11 +34,7 @@ struct Direction<'n> {
 
 /// Needs calls that go on meanwhile, and a cluster in which only the first node is upgraded. Each
 /// node that starts must log at [`LOG_LEVEL`].
-pub(super) fn exchange(nodes: &[Node], older: &Path) -> Result<(), HarnessError> {
-    if is_before_1_0(older)? {
-        println!("skipped: snapshots, since a release before 1.0.0 cannot be made to purge early");
-        return Ok(());
-    }
+pub(super) fn exchange(nodes: &[Node]) -> Result<(), HarnessError> {
     let [new, old, _] = nodes else {
         return Err(HarnessError::of("sending snapshots needs three nodes"));
     };
@@ -51,10 +45,6 @@ pub(super) fn exchange(nodes: &[Node], older: &Path) -> Result<(), HarnessError>
     send(nodes, Direction { leader: old, follower: new })?;
     println!("{} (new) installed a snapshot from {} (old)", new.name, old.name);
     old.command(&["audit", "capture", "--retention=90d"]).map(drop)
-}
-
-fn is_before_1_0(executable: &Path) -> Result<bool, HarnessError> {
-    Ok(Command::new(executable).arg("--version").output()?.stdout.starts_with(b"tollbook 0."))
 }
 
 fn send(nodes: &[Node], direction: Direction<'_>) -> Result<(), HarnessError> {
