@@ -2,7 +2,7 @@
 name: tollbook
 
 x-node: &node
-  image: ${TOLLBOOK_IMAGE:-tollbook:2.0.0}
+  image: ${TOLLBOOK_IMAGE:-tollbook:2.1.0}
   command: [serve, --init]
   user: "65532:65532"
   read_only: true
