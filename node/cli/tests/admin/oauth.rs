@@ -1,5 +1,5 @@
 //! OAuth with real nodes. The identity provider, issuers, servers and browser are local mocks.
-//! `make peers` tests real ones.
+//! `make interop` tests real ones.
 
 mod all_servers;
 mod caller_rules;

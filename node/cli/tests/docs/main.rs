@@ -57,7 +57,7 @@ fn a_real_log_has_readable_changes_and_passes_the_recheck() {
 }
 
 #[test]
-#[ignore = "needs Node.js and npm packages in TOLLBOOK_PEERS; `make peers` runs it"]
+#[ignore = "needs Node.js and npm packages in TOLLBOOK_PEERS; `make interop` runs it"]
 fn the_tutorial_reaches_a_real_server_with_a_real_client() {
     run_page(&root().join(NEEDS_NPM)).unwrap_or_else(|errors| panic!("{errors}"));
 }

@@ -1,5 +1,5 @@
 //! Seeded edits of a pruned log. Each is `tampered`, and the report names the place of the edit.
-//! `make peers` and `make console` give the same logs to the other two verifiers.
+//! `make interop` and `make console` give the same logs to the other two verifiers.
 
 use std::fs;
 

@@ -235,7 +235,7 @@ fn a_wrong_key_is_explained_and_never_repeated() {
 }
 
 #[test]
-#[ignore = "needs the programs `age` and `age-keygen`; `make peers` runs it"]
+#[ignore = "needs the programs `age` and `age-keygen`; `make interop` runs it"]
 fn the_standard_tool_opens_the_payloads() {
     let site = Site::new();
     let run = |executable: &str, args: &[&str]| {

@@ -16,8 +16,8 @@ fn schema() -> Value {
     serde_json::from_str(&stdout(&output)).unwrap()
 }
 
-/// A validator for only the JSON Schema 2020-12 keywords that the schema uses. `make peers` checks
-/// the schema with a complete validator.
+/// A validator for only the JSON Schema 2020-12 keywords that the schema uses. `make interop`
+/// checks the schema with a complete validator.
 fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
     let keywords = schema.as_object().unwrap().iter();
     keywords.into_iter().all(|(keyword, wanted)| {
