@@ -18,8 +18,9 @@ IDLE_SECONDS = 1.0
 RESPONSE_SECONDS = 60
 # Valgrind hides the processor's SHA instructions, and the code that replaces them is far slower.
 SHA_256 = re.compile(r"sha2::sha256|sha256_block_data_order")
-# Rust enters the allocator through these functions.
-ALLOCATOR = re.compile(r"mi_(malloc|zalloc|realloc)_aligned('\d+)?$")
+# Rust enters the allocator through these functions, which also call each other.
+ALLOCATOR = re.compile(r"mi_(w?[mz]alloc|rez?alloc)(_small|_aligned)?(_sized)?('\d+)?$")
+IN_ALLOCATOR = ("mi_", "_mi_")
 
 
 def output(*command: str) -> str:
@@ -57,7 +58,8 @@ class Node:
                 elif key == "cfn":
                     callee = value
                 elif key == "calls":
-                    allocations += int(value.split()[0]) if ALLOCATOR.match(callee) else 0
+                    if ALLOCATOR.match(callee) and not function.startswith(IN_ALLOCATOR):
+                        allocations += int(value.split()[0])
                     # The next line has the callee's instructions, which count for the callee.
                     next(lines)
                 elif line.startswith(tuple("0123456789+-*")) and not SHA_256.search(function):
