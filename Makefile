@@ -27,16 +27,11 @@ END_TO_END = TOLLBOOK_TEST_BINARY=$(PROGRAMS)/tollbook $(CARGO) test --locked --
 UPGRADE_FROM ?= 6e6868c9
 PREVIOUS = PROFILE=$(PROFILE) bash tests/upgrade/previous
 
-.PHONY: help toolchain setup build programs install packages demo test workspace-tests doctests \
-	outside-data working-day check lint bench comparison instructions \
-	decisions fuzz sim planted chaos crashes speed upgrade nightly verifier console end-to-end \
-	deploy-test test-packages docs cli-reference generated openapi gateways slow-disk monitoring cedar \
-	stalls worst-inputs suite interop clients all-benchmarks cluster-faults agentdojo hook sql shell \
-	scim sandbox stdio-start workloads custody archive desktop desktop-test checks check-latency quarter evidence paths \
-	connections advisories scale idle-streams sizing age histories restores recovery former-defaults rollback
+# No target is a file.
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' Makefile)
 
 # The marker after a target says where it is listed: `##` in `make help`, `#suite` in `make suite`,
-# and `#bench` in `make bench NAME=list`.
+# and `#bench` in `make bench`.
 define list
 sed -n 's/^\([a-z-]*\):.* #$1 /\1\t/p' Makefile | expand -t 16
 endef
@@ -51,9 +46,9 @@ endef
 # Some systems have a NAME in their environment.
 name = $(if $(filter command line,$(origin NAME)),$(NAME))
 
-gateways all-benchmarks agentdojo hook stdio-start archive speed idle-streams sizing recovery: PROFILE = release
+gateways agentdojo archive audit-log speed sizing recovery: PROFILE = release
 # These are about the binary that ships.
-build end-to-end instructions decisions: override PROFILE = release
+build end-to-end instructions: override PROFILE = release
 
 help:
 	@$(call list,#)
@@ -154,8 +149,8 @@ generated: setup ## Generate the CLI and metrics references, openapi.json and th
 suite: ## Run the slow test suite NAME=...; without NAME, list the suites
 	+@$(call run_named,suite,$(name))
 
-bench: ## Run the benchmarks, or only NAME=...; NAME=list lists them
-	+@$(call run_named,bench,$(or $(name),all-benchmarks))
+bench: ## Run the benchmark NAME=...; without NAME, list the benchmarks
+	+@$(call run_named,bench,$(name))
 
 end-to-end: setup build #suite The tests that start `tollbook`, against the release binary
 	TOLLBOOK_TEST_COMMIT=$$(git rev-parse HEAD | cut -c 1-12) $(END_TO_END) --no-fail-fast \
@@ -203,10 +198,6 @@ scale: toolchain #suite No admin request may cause an election or fail a call, o
 	$(call programs,tollbook)
 	loadtest/scale/run administration $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
 
-idle-streams: toolchain #bench The CPU time of the idle streams of USERS (10000) with SSO, compared with a call's
-	$(call programs,tollbook)
-	loadtest/scale/run streams $(PROGRAMS)/tollbook $(if $(USERS),--users $(USERS))
-
 recovery: toolchain #bench What USERS (50000) upload to the archive, and the time to restore their longest chain
 	$(call programs,tollbook)
 	. deploy/packages/tools && minio_tools && \
@@ -220,37 +211,16 @@ worst-inputs: toolchain #bench The costliest known input of each operator and fi
 	$(call programs,worst_inputs)
 	$(PROGRAMS)/worst_inputs $(if $(SEARCH),--search)
 
-all-benchmarks: gateways worst-inputs #bench Without NAME: gateways, the speed curves and every microbenchmark
-	.ci/install valgrind valgrind
-	$(call programs,tollbook loadtest decision tools parsers allocations calls recheck records \
-		learn signing audit_log)
-	$(PROGRAMS)/loadtest targets
-	$(PROGRAMS)/loadtest speed curves
-	bench/instructions
-	bench/instructions --locks
-	bench/instructions --values
-	$(PROGRAMS)/decision
-	$(PROGRAMS)/tools
-	$(PROGRAMS)/parsers
-	$(PROGRAMS)/allocations
-	$(PROGRAMS)/calls
-	$(PROGRAMS)/recheck
-	$(PROGRAMS)/records storage/audit/tests/audit/golden/tools
-	$(PROGRAMS)/learn
-	$(PROGRAMS)/signing
+audit-log: toolchain #bench The time and memory to verify a million records, and to prove one
+	$(call programs,audit_log)
 	$(PROGRAMS)/audit_log
 
-# Cedar has a target folder of its own: it builds some of the same crates with other features.
 agentdojo: toolchain #bench Tasks that need no human, and prompt injections that succeed, on AgentDojo
 	$(call programs,tollbook)
 	bench/agentdojo/run $(PROGRAMS)/tollbook \
 		$(or $(AGENTDOJO),$(call if_release,--chart docs/figures/agentdojo.svg))
 
-hook: toolchain desktop #bench The time that `tollbook-client hook` adds to a built-in tool's call
-	$(call programs,tollbook)
-	bench/hook $(PROGRAMS)/tollbook --client $(CARGO_TARGET_DIR)/desktop/tollbook-client
-
-quarter: toolchain #bench An auditor's policy and a reconciliation, on 200,000 and 800,000 calls with planted findings
+quarter: toolchain #suite An auditor's policy and a reconciliation, on 200,000 and 800,000 calls with planted findings
 	$(call programs,quarter)
 	$(PROGRAMS)/quarter 200000
 	$(PROGRAMS)/quarter 800000
@@ -265,36 +235,20 @@ paths: toolchain #bench Calls by stdio, hook, SSO and TLS, and denied and held o
 	$(call programs,tollbook)
 	loadtest/scale/run paths $(PROGRAMS)/tollbook $(FORMER)
 
-check-latency: toolchain #bench The time that an external check on loopback adds to a call
-	$(call programs,tollbook)
-	bench/check $(PROGRAMS)/tollbook
-
-stdio-start: toolchain #bench The time that the sandbox adds to a stdio server's start
-	$(call programs,tollbook)
-	bench/stdio-start $(PROGRAMS)/tollbook
-
 archive: toolchain #bench The bytes of a call in the archive, and what archiving to MinIO costs
 	$(call programs,tollbook loadtest)
 	. deploy/packages/tools && minio_tools && bench/archive $(PROGRAMS)
 
-comparison: toolchain #bench A decision's cost compared with serde_json's and Cedar's (builds Cedar first)
-	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
-		$(CARGO) run --locked --release
-
+# Cedar has a target folder of its own: it builds some of the same crates with other features.
 cedar: toolchain #suite Random translations to and from Cedar, checked against the `cedar-policy` crate
-	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/comparison \
+	cd bench/cedar && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/cedar \
 		$(CARGO) run --locked --profile $(if $(filter test,$(PROFILE)),test,release) \
 		--bin translation -- 200000 $(or $(PROPTEST_RNG_SEED),1)
 
-instructions: toolchain #bench Instructions of one decision and one call, by valgrind; fails if they rise
+instructions: toolchain #bench Instructions of one decision and one call, by valgrind; fails if they rise. STORE=1 stores them
 	.ci/install valgrind valgrind
 	$(call programs,tollbook loadtest decision)
-	bench/instructions
-
-decisions: toolchain #bench The same for decisions only, which needs no release build of the gateway
-	.ci/install valgrind valgrind
-	$(CARGO) build --locked --profile $(PROFILE) -p tollbook-bench --no-default-features --bin decision
-	bench/instructions --decisions
+	bench/instructions $(if $(STORE),--store)
 
 openapi: toolchain #suite Generated requests to every admin route, checked against openapi.json
 	$(call programs,tollbook)
@@ -340,7 +294,7 @@ custody: toolchain #suite The archive in MinIO and Ceph, keys in SoftHSM and Vau
 
 age: toolchain #suite A start, a join and a backup take the same memory at one and five million day keys
 	$(call programs,tollbook loadtest)
-	$(PROGRAMS)/loadtest day-keys --grants 5000 --growth
+	$(PROGRAMS)/loadtest day-keys
 
 advisories: toolchain #suite Our dependencies against the RustSec database; skipped if that cannot be fetched
 	bash tests/lint/advisories
@@ -398,8 +352,7 @@ upgrade: setup #suite Three nodes of each release in UPGRADE_FROM, upgraded one 
 		previous=$$($(PREVIOUS) $$commit) && $(PROGRAMS)/loadtest upgrade --from "$$previous" || exit; \
 	done
 
-speed: toolchain #bench Three nodes' times under load, compared with etcd: half an hour, or what SPEED says
-	bash .ci/unpack etcd-server etcd
+speed: toolchain #bench Three nodes' latency, failover, locks and revocations, or the parts in SPEED
 	$(call programs,tollbook loadtest)
 	$(PROGRAMS)/loadtest speed $(SPEED)
 
@@ -409,6 +362,5 @@ nightly: seed lint docs test end-to-end console instructions sim planted histori
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
-.PHONY: seed
 seed:
 	@echo "to repeat the property tests: make test PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"

@@ -77,4 +77,8 @@ def reconcile(log: Path, calls: Path, successes: int, denials: int, captures: bo
     }
     if found := [f"{count:,} {problem}" for problem, count in problems.items() if count > 0]:
         raise BenchmarkError(f"the audit log does not match the run: {'; '.join(found)}")
-    return f"all {received:,} calls at the server are recorded; none of {denials} denied reached it"
+    log_bytes = sum(segment.stat().st_size for segment in (log / "seg").glob("*.tbs"))
+    return (
+        f"all {received:,} calls at the server are recorded, in {log_bytes // max(received, 1):,} bytes each; "
+        f"none of {denials} denied reached it"
+    )

@@ -14,7 +14,6 @@ import administration
 import paths
 import population
 import recovery
-import streams
 from gateway import start_gateways
 from tollbook_kit import Failure
 
@@ -37,9 +36,6 @@ def parse_arguments() -> argparse.Namespace:
 
     mode = add_mode("administration", administration.__doc__, users=4000, team_size=500)
     mode.add_argument("--rate", type=float, default=100, help="calls per second; default: %(default)s")
-    # Only a tenth of an organisation is at this node, but the node has all the servers and rules.
-    mode = add_mode("streams", streams.__doc__, users=10_000, team_size=50)
-    mode.add_argument("--seconds", type=float, default=60, help="how long to measure; default: %(default)s")
     mode = add_mode("population", population.__doc__, users=100_000, team_size=500)
     mode.add_argument("--sizes", type=int, nargs="*", default=[1000, 10_000, 50_000], help="default: %(default)s")
     mode.add_argument("--seconds", type=float, default=math.inf, help="stop adding users after this time, and measure")
@@ -69,11 +65,6 @@ async def measure(stack: ExitStack, options: argparse.Namespace) -> None:
         case "administration":
             gateways = start_gateways(stack, binary, work, 3)
             await administration.measure(stack, gateways, options.users, options.teams, options.rate)
-        case "streams":
-            # The defaults depend on the machine, and a node reserves the last fifth of its slots.
-            slots = options.users * 5 // 4 + 1000
-            [gateway] = start_gateways(stack, binary, work, 1, f"[limits]\ncalls = {slots}\nconnections = {slots}")
-            await streams.measure(stack, gateway, options.users, options.teams, options.seconds)
         case "recovery":
             (work / "archive").mkdir()
             [gateway] = start_gateways(stack, binary, work, 1, f'[archive]\nurl = "file://{work.absolute()}/archive"')

@@ -1,6 +1,5 @@
 """A running node as its administrators and callers see it, and what its process consumes."""
 
-import asyncio
 import ctypes
 import itertools
 import json
@@ -71,12 +70,6 @@ class Gateway:
         if self.node.has_exited() or ctypes.CDLL(None).clock_getcpuclockid(self.node.child.pid, ctypes.byref(clock)):
             raise self.node.failure("has exited")
         return time.clock_gettime(clock.value)
-
-    async def cores_used(self, seconds: float) -> float:
-        began = time.monotonic()
-        before = self.cpu_seconds()
-        await asyncio.sleep(seconds)
-        return (self.cpu_seconds() - before) / (time.monotonic() - began)
 
     def memory_mib(self, peak: bool = False) -> int:
         if self.node.has_exited():

@@ -14,14 +14,15 @@ from statistics import median
 from gateway import REQUEST_IDS, Caller, Gateway, rpc, start_gateways
 from mcp_kit import Json
 from organisation import Organisation, Shape, progress
-from services import RESULT_TEXT, Services
-from streams import HELLO, INITIALIZED
+from services import MCP_VERSION, RESULT_TEXT, Services
 from tollbook_kit import Failure, run
 from wire import Client, bearer
 
 ROUND_SECONDS = 0.4
 POLL_SECONDS = 0.02
 ARGUMENT_SIZES = {"200 B": 200, "64 KB": 65_536}
+HELLO = {"protocolVersion": MCP_VERSION, "clientInfo": {"name": "paths", "version": "1"}, "capabilities": {}}
+INITIALIZED = json.dumps({"jsonrpc": "2.0", "method": "notifications/initialized"})
 STDIO_SERVER = """
 import json, sys
 for message in map(json.loads, sys.stdin):

@@ -150,9 +150,6 @@ class Outgoing(Connection):
         self.timer.cancel()
         self.fail("the node closed the connection before the end of its response")
 
-    def is_streaming(self) -> bool:
-        return self.is_chunked and not self.transport.is_closing()
-
 
 class Client:
     """A pool of connections to one port. Headers are complete lines, and bodies are ASCII."""

@@ -1,19 +1,15 @@
 //! Load and failure tests of real nodes. `loadtest/gateways` compares them with other gateways.
 //! `loadtest chaos` runs a three-node cluster under faults, `loadtest credentials` under credential
 //! and key changes, and `loadtest upgrade` through a rolling upgrade. `loadtest speed` measures the
-//! cluster, and `loadtest join` the impact of a new member. `loadtest year` starts a node on the
-//! data of a busy year.
+//! cluster, and `loadtest day-keys` checks that a node's memory does not grow with its age.
 
 #![expect(clippy::print_stdout, reason = "the table is this program's product")]
 
 mod chaos;
 mod cluster;
-mod drive;
 mod fill;
 mod processes;
-mod reconcile;
 mod speed;
-mod year;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -21,8 +17,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::chaos::{Chaos, Credentials, Upgrade};
-use crate::speed::{DayKeys, Join, Speed, Targets};
-use crate::year::Year;
+use crate::speed::{DayKeys, Speed};
 
 #[derive(Parser)]
 #[command(about = "Load on a real gate", version)]
@@ -37,12 +32,9 @@ enum Command {
     Credentials(Credentials),
     Upgrade(Upgrade),
     Speed(Speed),
-    Join(Join),
-    Targets(Targets),
-    Year(Year),
     DayKeys(DayKeys),
     Fill(fill::Fill),
-    /// A node that is told on stdin how much to commit; `speed` starts it
+    /// A node with a lower limit for snapshots; `day-keys` starts it
     #[command(hide = true)]
     Member {
         /// The node's directory
@@ -50,7 +42,7 @@ enum Command {
         dir: PathBuf,
         /// The largest snapshot that the node installs, not counting day keys
         #[arg(long, value_name = "BYTES")]
-        snapshot_limit: Option<u64>,
+        snapshot_limit: u64,
     },
     /// The sample MCP server alone; prints its address
     Upstream,
@@ -62,11 +54,8 @@ fn main() -> ExitCode {
         Command::Credentials(asked) => chaos::credentials(&asked),
         Command::Upgrade(upgrade) => chaos::upgrade(&upgrade),
         Command::Speed(speed) => speed::run(&speed),
-        Command::Targets(targets) => speed::targets(&targets),
-        Command::Join(join) => speed::join(&join),
         Command::DayKeys(size) => speed::day_keys(&size),
         Command::Fill(asked) => fill::run(&asked).map(|()| ExitCode::SUCCESS),
-        Command::Year(year) => year::run(&year).map(|()| ExitCode::SUCCESS),
         Command::Member { dir, snapshot_limit } => {
             speed::serve_member(&dir, snapshot_limit).map(|()| ExitCode::SUCCESS)
         }

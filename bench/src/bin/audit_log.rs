@@ -1,7 +1,7 @@
-//! Measures writing and verifying the audit log, compared with `openssl dgst -sha256` and `b3sum`
-//! on the same bytes. Uses CPU time because the machine is shared, and wall time for two threads.
+//! Generates an audit log, and measures how long it takes to verify it and to prove one record.
+//! `--make` only generates it, for the tests.
 
-#![expect(clippy::print_stdout, reason = "the table is this program's product")]
+#![expect(clippy::print_stdout, reason = "the figures are this program's product")]
 
 use std::env;
 use std::error::Error;
@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 
 use tollbook_audit::dir::{self, RecordToProve, TileWriter, VerifyOptions};
 use tollbook_audit::layout::{CHECKPOINT, CHECKPOINTS, SEGMENTS, TRUST, note_name, segment_name};
@@ -20,13 +20,11 @@ use tollbook_audit::record::{
 };
 use tollbook_audit::report::Strictness;
 use tollbook_audit::trust::single_signer_text;
-use tollbook_audit::verify::Depth;
 use tollbook_audit::{Common, Frame, FrameOrigin, Head, Micros, PendingRecords, Record};
-use tollbook_bench::chart::{Bar, LONG_LABELS, svg};
 use tollbook_bench::measure::{thread_ns, wall_ns};
 
 const ORIGIN: &str = "bench.example/tollbook/00000000-0000-0000-0000-000000000000";
-const USAGE: &str = "usage: audit_log [RECORDS] [--svg FILE], or audit_log --make DIR RECORDS";
+const USAGE: &str = "usage: audit_log [RECORDS], or audit_log --make DIR RECORDS";
 /// Records per Raft entry.
 const RECORDS_EACH: u64 = 64;
 const GRANT: &str = "Gr4nt0000001";
@@ -45,10 +43,8 @@ fn main() -> ExitCode {
         ["--make", dir, records] => {
             records.parse().map_err(Into::into).and_then(|records| make(Path::new(dir), records))
         }
-        [] => measure("1000000", None),
-        ["--svg", file] => measure("1000000", Some(file)),
-        [records] => measure(records, None),
-        [records, "--svg", file] => measure(records, Some(file)),
+        [] => measure("1000000"),
+        [records] => measure(records),
         _ => Err(USAGE.into()),
     };
     match done {
@@ -60,17 +56,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn measure(records: &str, picture: Option<&str>) -> Result<(), Box<dyn Error>> {
+fn measure(records: &str) -> Result<(), Box<dyn Error>> {
     let records = records.parse().map_err(|_| USAGE)?;
-    let folder = env::temp_dir().join(format!("tollbook-bench-{}", std::process::id()));
-    let made = Log::make(&folder, records).and_then(|log| log.print());
-    fs::remove_dir_all(&folder)?;
-    let bars = made?;
-    if let Some(file) = picture {
-        let title = "Megabytes of an audit log a second, one core (longer is better)";
-        put(Path::new(file), &svg(title, LONG_LABELS, &bars))?;
-    }
-    Ok(())
+    let folder = tempfile::tempdir()?;
+    let log = Log::make(folder.path(), records)?;
+    println!("{} records, {} MB", log.records, log.bytes / 1_000_000);
+    log.verification()?;
+    log.memory()?;
+    log.proofs()
 }
 
 fn make(dir: &Path, records: u64) -> Result<(), Box<dyn Error>> {
@@ -84,7 +77,6 @@ struct Log {
     dir: PathBuf,
     records: u64,
     bytes: u64,
-    sealing: u64,
 }
 
 impl Log {
@@ -118,7 +110,6 @@ impl Log {
         let mut file = None;
         let mut bytes = write(dir, &mut file, frames)?;
         bytes += sign(dir, &mut file, &key, &mut head, &entry)?;
-        let mut sealing = 0;
         let mut gs = 0;
         while gs < records {
             entry.log_index += 1;
@@ -126,97 +117,29 @@ impl Log {
             let batch = (1..=RECORDS_EACH).map(|at| denied(&entry, gs + at));
             let batch: Vec<Vec<u8>> = batch.collect();
             gs += RECORDS_EACH;
-            let began = thread_ns();
             let frames = head.append(&entry, PendingRecords::of(&batch));
-            sealing += thread_ns() - began;
             bytes += write(dir, &mut file, frames)?;
         }
         bytes += sign(dir, &mut file, &key, &mut head, &entry)?;
         if let Some((_, mut file)) = file {
             file.flush()?;
         }
-        Ok(Self { dir: dir.to_owned(), records: head.size(), bytes, sealing })
+        Ok(Self { dir: dir.to_owned(), records: head.size(), bytes })
     }
 
-    /// Prints the table and returns the bars for the chart.
-    fn print(&self) -> Result<Vec<Bar>, Box<dyn Error>> {
-        let mean = self.bytes / self.records;
-        println!("{} records, {mean} bytes each with their frames", self.records);
-        self.row("sealing: frames, chain and tree", self.sealing);
-        let full = self.verified(Depth::Full, 1, thread_ns)?;
-        self.row("full verification", full);
-        let one = self.verified(Depth::Full, 1, wall_ns)?;
-        let two = self.verified(Depth::Full, 2, wall_ns)?;
-        self.row("full verification, --jobs 2", two);
-        let chain = self.verified(Depth::Chain, 1, thread_ns)?;
-        self.row("chain only", chain);
-        let openssl = self.other("openssl", &["dgst", "-sha256"])?;
-        self.row("openssl dgst -sha256", openssl);
-        let b3sum = self.other("b3sum", &["--num-threads", "1"]);
-        match &b3sum {
-            Ok(time) => self.row("b3sum, one thread", *time),
-            Err(error) => println!("b3sum: {error}"),
-        }
-        println!("full verification: {:.2} x openssl", ratio(openssl, full));
-        println!("two threads: {:.2} x one", ratio(one, two));
-        if let Ok(b3sum) = b3sum {
-            println!("chain only: {:.2} x b3sum", ratio(b3sum, chain));
-        }
-        self.memory()?;
-        self.proofs()?;
-        let ours = [("sealing", self.sealing), ("verifying", full), ("chain only", chain)];
-        let others = [("openssl sha256", Some(openssl)), ("b3sum", b3sum.ok())];
-        let ours = ours.into_iter().map(|(label, ns)| self.bar(label, ns, true));
-        let others = others.into_iter().filter_map(|(label, ns)| Some((label, ns?)));
-        let others = others.map(|(label, ns)| self.bar(label, ns, false));
-        Ok(ours.chain(others).collect())
-    }
-
-    fn bar(&self, label: &str, ns: u64, ours: bool) -> Bar {
-        let value = self.bytes.saturating_mul(1_000) / ns.max(1);
-        Bar { label: label.to_owned(), value, shown: format!("{value} MB/s"), ours }
-    }
-
-    fn row(&self, what: &str, ns: u64) {
-        let bytes = self.bytes as f64;
-        let records = self.records as f64;
-        println!(
-            "{what:<34} {:>6.2} GB/s  {:>6.2} M records/s",
-            bytes / ns as f64,
-            records / ns as f64 * 1e3
-        );
-    }
-
-    fn verified(&self, depth: Depth, jobs: usize, clock: fn() -> u64) -> Result<u64, String> {
-        let options = VerifyOptions { depth, jobs: NonZero::new(jobs), ..VerifyOptions::default() };
+    fn verification(&self) -> Result<(), Box<dyn Error>> {
+        let options = VerifyOptions { jobs: NonZero::new(1), ..VerifyOptions::default() };
         let mut best = u64::MAX;
         for _ in 0..ROUNDS {
-            let began = clock();
+            let began = thread_ns();
             let report = dir::verify(&self.dir, &options);
-            best = best.min(clock() - began);
+            best = best.min(thread_ns() - began);
             if report.exit_code(Strictness::Lenient) != 0 {
-                return Err(report.to_string());
+                return Err(report.to_string().into());
             }
         }
-        Ok(best)
-    }
-
-    /// The CPU time that an external command takes to read all segments.
-    fn other(&self, executable: &str, arguments: &[&str]) -> Result<u64, Box<dyn Error>> {
-        let segments = dir::segments(&self.dir)?.into_iter().map(segment_name);
-        let files = segments.map(|name| self.dir.join(SEGMENTS).join(name));
-        let files: Vec<PathBuf> = files.collect();
-        let mut best = u64::MAX;
-        for _ in 0..ROUNDS {
-            let mut command = Command::new(executable);
-            command.args(arguments).args(&files).stdout(Stdio::null());
-            let began = children_ns()?;
-            if !command.status()?.success() {
-                return Err("it failed".into());
-            }
-            best = best.min(children_ns()? - began);
-        }
-        Ok(best)
+        println!("verification on one core: {} ms of CPU time", best / 1_000_000);
+        Ok(())
     }
 
     fn memory(&self) -> Result<(), Box<dyn Error>> {
@@ -226,10 +149,7 @@ impl Log {
     }
 
     fn proofs(&self) -> Result<(), Box<dyn Error>> {
-        let began = thread_ns();
-        let mut tiles = TileWriter::open(&self.dir)?;
-        tiles.extend(self.records, u64::MAX)?;
-        self.row("tiles of all records", thread_ns() - began);
+        TileWriter::open(&self.dir)?.extend(self.records, u64::MAX)?;
         let mut times = Vec::new();
         for number in 0..PROOFS {
             // A pseudo-random index.
@@ -250,20 +170,6 @@ impl Log {
 
 fn put(path: &Path, text: &str) -> std::io::Result<()> {
     File::create(path)?.write_all(text.as_bytes())
-}
-
-fn ratio(other: u64, ours: u64) -> f64 {
-    other as f64 / ours as f64
-}
-
-/// CPU nanoseconds of the child processes that were waited for, at a resolution of 10 ms: `cutime`
-/// and `cstime` in proc(5).
-fn children_ns() -> Result<u64, Box<dyn Error>> {
-    let stat = fs::read_to_string("/proc/self/stat")?;
-    let (_, fields) = stat.rsplit_once(')').ok_or("no field")?;
-    let ticks = fields.split_whitespace().skip(13).take(2).map(str::parse);
-    let ticks: Vec<u64> = ticks.collect::<Result<_, _>>()?;
-    Ok(ticks.iter().sum::<u64>() * 10_000_000)
 }
 
 fn verify_alone(dir: &Path) -> Result<(), Box<dyn Error>> {

@@ -17,7 +17,7 @@ const POLICY: &str = r#"{ "version": "1", "default": "deny", "tools": { "count":
 } } }"#;
 
 /// The name of the clients' grant.
-pub(super) const GRANT: &str = "caller";
+const GRANT: &str = "caller";
 
 /// A cluster that is ready for calls.
 pub(super) struct Gateways {

@@ -25,7 +25,7 @@ pub(super) fn print() -> Result<(), HarnessError> {
 }
 
 /// How long an append and its sync take, in microseconds, on the disk that the nodes use.
-pub(super) fn syncs() -> Result<Vec<u64>, HarnessError> {
+fn syncs() -> Result<Vec<u64>, HarnessError> {
     let dir = tempfile::tempdir()?;
     let mut file = File::create(dir.path().join("syncs"))?;
     let mut times = Vec::with_capacity(SYNCS);
@@ -44,10 +44,4 @@ pub(super) fn field(file: &str, name: &str) -> Result<String, HarnessError> {
     let line = text.lines().find(|line| line.starts_with(name));
     let value = line.and_then(|line| line.split_once(':'));
     Ok(value.map_or("?", |(_, value)| value.trim()).to_owned())
-}
-
-/// A process's resident memory.
-pub(super) fn resident_kib(pid: u32) -> Result<u64, HarnessError> {
-    let resident = field(&format!("/proc/{pid}/status"), "VmRSS")?;
-    resident.trim_end_matches(" kB").parse().map_err(HarnessError::of)
 }

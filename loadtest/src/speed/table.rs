@@ -4,8 +4,6 @@ use std::process::ExitCode;
 
 use hdrhistogram::Histogram;
 
-use tollbook_bench::chart::{self, Bar, LABELS};
-
 use crate::processes::HarnessError;
 
 /// One line of the table.
@@ -15,26 +13,12 @@ pub(super) struct Row {
     target: String,
     /// `None` if there is no target.
     met: Option<bool>,
-    /// A chart label, and the rate as a percentage of etcd's.
-    beside_etcd: Option<(String, u64)>,
 }
 
 impl Row {
     /// A result with a target.
     pub(super) fn aimed(what: &str, found: String, target: &str, met: bool) -> Self {
-        Self {
-            what: what.to_owned(),
-            found,
-            target: target.to_owned(),
-            met: Some(met),
-            beside_etcd: None,
-        }
-    }
-
-    /// Adds the rates per second of Tollbook (`ours`) and etcd (`theirs`), for the chart.
-    pub(super) fn beside_etcd(mut self, name: String, ours: u64, theirs: u64) -> Self {
-        self.beside_etcd = Some((name, ours.saturating_mul(100) / theirs.max(1)));
-        self
+        Self { what: what.to_owned(), found, target: target.to_owned(), met: Some(met) }
     }
 
     /// A row for a part that failed with an error.
@@ -44,7 +28,7 @@ impl Row {
 
     /// A result without a target.
     pub(super) fn plain(what: &str, found: String) -> Self {
-        Self { what: what.to_owned(), found, target: String::new(), met: None, beside_etcd: None }
+        Self { what: what.to_owned(), found, target: String::new(), met: None }
     }
 }
 
@@ -66,25 +50,6 @@ pub(super) fn print(rows: &[Row]) -> ExitCode {
     }
 }
 
-/// Charts the rows that are compared with etcd. Returns `None` if there are none.
-pub(super) fn picture(rows: &[Row]) -> Option<String> {
-    let figures = rows.iter().filter_map(|row| row.beside_etcd.as_ref());
-    let mut bars: Vec<_> = figures
-        .map(|(name, hundredths)| Bar {
-            label: name.clone(),
-            value: *hundredths,
-            shown: format!("{} times", ratio(*hundredths, 100)),
-            ours: true,
-        })
-        .collect();
-    if bars.is_empty() {
-        return None;
-    }
-    bars.push(Bar { label: "etcd".to_owned(), value: 100, shown: String::new(), ours: false });
-    let title = "Durable commits a second, as many times as etcd's puts (longer is better)";
-    Some(chart::svg(title, LABELS, &bars))
-}
-
 /// Builds a histogram of microseconds, up to ten minutes.
 pub(super) fn spread(micros: impl IntoIterator<Item = u64>) -> Histogram<u64> {
     let mut spread = Histogram::new_with_bounds(1, 600_000_000, 3).expect("the bounds are valid");
@@ -92,12 +57,6 @@ pub(super) fn spread(micros: impl IntoIterator<Item = u64>) -> Histogram<u64> {
         spread.saturating_record(one);
     }
     spread
-}
-
-/// The median, or the default value if there are no values.
-pub(super) fn median<T: Copy + Default + Ord>(mut values: Vec<T>) -> T {
-    values.sort_unstable();
-    values.get(values.len() / 2).copied().unwrap_or_default()
 }
 
 /// Formats p50, p99 and the maximum.
@@ -133,13 +92,5 @@ mod tests {
         let shown = [1, 999, 9_990, 12_345, 1_234_567].map(millis);
         assert_eq!(shown, ["1 µs", "999 µs", "9.99 ms", "12.3 ms", "1234 ms"]);
         assert_eq!([ratio(7, 2), ratio(1, 100), ratio(1, 0)], ["3.50", "0.01", "1.00"]);
-    }
-
-    #[test]
-    fn the_chart_only_shows_rows_compared_with_etcd() {
-        let row = |what| Row::aimed(what, String::new(), "", true);
-        assert_eq!(picture(&[row("alone")]), None);
-        let beside = row("beside").beside_etcd("both".to_owned(), 30, 20);
-        assert!(picture(&[beside]).unwrap().contains("1.50 times"));
     }
 }

@@ -19,7 +19,7 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 const LOG_LEVEL: &str = "info,openraft::replication::snapshot_transmitter=info";
 const SNAPSHOT_SENT: &str = "finished sending full_snapshot";
 
-pub(super) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
+pub(crate) fn run(size: &DayKeys) -> Result<ExitCode, HarnessError> {
     let fifth = DayKeys { days: size.days.div_ceil(5), ..*size };
     let young = measure(&fifth)?;
     let old = measure(size)?;
