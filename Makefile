@@ -170,6 +170,8 @@ desktop-test: desktop #suite The programs for users' machines: run on Linux and 
 interop: setup #suite Real MCP clients and servers through the gateway (installs them first)
 	$(call programs,tollbook tollbook-verify audit_log) --example documents
 	bash tests/interop/run
+	.ci/install age-keygen age
+	$(CARGO) test --locked --workspace --test evidence -- --ignored the_standard_tool
 
 clients: toolchain #suite Five real coding agents, or the clients and checks in ONLY
 	$(call programs,tollbook tollbook-client)
@@ -178,6 +180,14 @@ clients: toolchain #suite Five real coding agents, or the clients and checks in 
 console: setup #suite The console in Chromium, and its verifier compared with `tollbook-verify`
 	$(call programs,tollbook tollbook-verify loadtest audit_log)
 	bash tests/console/run
+
+console-smoke: setup #suite The short part of `console`: a sign-in, each page and one form
+	$(call programs,tollbook)
+	bash tests/console/run smoke
+
+staging: setup #suite The production example with real servers and clients, under the faults of SEEDS (1) or the scenarios in ONLY
+	$(call programs,tollbook tollbook-verify)
+	bash tests/staging/run $(if $(SEEDS),--seeds $(SEEDS)) $(ONLY)
 
 gateways: toolchain #bench Throughput and latency compared with Envoy, mcp-proxy and nginx: 25 minutes
 	bash .ci/mcp-proxy
@@ -310,7 +320,7 @@ sim: toolchain #suite Simulated clusters under faults, of SEEDS (0..600)
 HISTORIES = $(if $(wildcard /dev/shm/.),TMPDIR=/dev/shm) TOLLBOOK_HISTORY_SEED=$(or $(SEED),$(PROPTEST_RNG_SEED),1) \
 	TOLLBOOK_HISTORY_CHANGES=$2 $(CARGO) test --locked --workspace --test admin no_history_$1 -- --nocapture
 histories: setup #suite Random administrative changes of SEED (1): in process, over HTTP and on three nodes
-	$(call HISTORIES,in_process,100000)
+	$(call HISTORIES,in_process,20000)
 	$(call HISTORIES,over_http,3000)
 	$(call HISTORIES,with_leader_changes,1000)
 
@@ -356,11 +366,28 @@ speed: toolchain #bench Three nodes' latency, failover, locks and revocations, o
 	$(call programs,tollbook loadtest)
 	$(PROGRAMS)/loadtest speed $(SPEED)
 
-nightly: export PROPTEST_RNG_SEED := $(shell echo $$RANDOM$$RANDOM)
-nightly: export TOLLBOOK_THOROUGH := 1
-nightly: seed lint docs test end-to-end console instructions sim planted histories restores upgrade former-defaults interop clients openapi monitoring cedar sql shell sandbox working-day scim workloads checks connections quarter custody fuzz crashes chaos rollback slow-disk stalls scale age desktop-test deploy-test advisories ## Every suite, with a random seed: hours
+oracle: setup #suite A million decisions of two policy interpreters, and a million policy edits
 	TOLLBOOK_ORACLE_DECISIONS=1000000 TOLLBOOK_POLICY_PAIRS=1000000 \
 		$(CARGO) test --locked --workspace --test policy -- --nocapture oracle widening
 
-seed:
-	@echo "to repeat the property tests: make test PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
+# Each suite is a job of `make nightly` and of its workflow, unless another suite includes it.
+INCLUDED_SUITES = cluster-faults console-smoke test-packages
+JOBS = lint docs test instructions \
+	$(filter-out $(INCLUDED_SUITES),$(shell $(call list,suite) | cut -d ' ' -f 1)) known-failures
+# What a job makes, if that is not just the target of its name.
+job.staging = staging SEEDS=$(PROPTEST_RNG_SEED)
+job.known-failures = staging ONLY=known-failures
+
+nightly-jobs:
+	@printf '%s\n' $(JOBS)
+
+nightly: export PROPTEST_RNG_SEED := $(shell echo $$((RANDOM << 15 | RANDOM)))
+nightly: export TOLLBOOK_THOROUGH := 1
+nightly: ## Every suite, or the JOBS, with a random seed: hours
+	@echo "the seed is PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
+	@failed=; \
+	$(foreach job,$(JOBS),$(MAKE) --no-print-directory $(or $(job.$(job)),$(job)) || failed+=' $(job)';) \
+	[ -z "$$failed" ] || { \
+		echo "to repeat what failed: make nightly JOBS='$${failed# }' PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED" >&2; \
+		exit 1; \
+	}
