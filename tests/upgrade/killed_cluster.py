@@ -5,7 +5,7 @@ Stores the data directories of three nodes of an earlier release after `kill -9`
 was killed earlier, and lacks the later entries. No node has flushed the state of its last entries.
 
 Members know each other by address, so the nodes listen on `127.77.NUMBER.1` to `.3`, and the test
-in `node/cli/tests/admin/earlier_clusters.rs` starts them there.
+in `node/cli/tests/admin/earlier_clusters.rs` starts them there. Each release needs a number of its own.
 """
 
 import json
@@ -16,6 +16,7 @@ import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kit"))
 from mcp_kit import McpServer
 from tollbook_kit import Process, run, secret_file
 
@@ -74,7 +75,7 @@ def main(binary: str, out: str, number: str) -> None:
             return run(binary, *words, "--dir", work / "n1")
 
         def create_grant(name: str) -> dict[str, str]:
-            words = ["grant", "create", name, "--server", "bank", "--policy", "payments", "--owner", "anna"]
+            words = ["grant", "create", name, "--server", "bank", "--policy", "payments", "--user", "anna"]
             grant: dict[str, str] = json.loads(tollbook(*words, "--expires", "3650d", "--output", "json"))
             return grant
 

@@ -75,8 +75,8 @@ fn check_upgraded(folder: &Path, nodes: &mut [Node; 3]) {
 }
 
 #[test]
-fn a_killed_cluster_of_1_2_0_opens_whole() {
-    let (folder, mut nodes) = unpack("1.2.0");
+fn a_killed_cluster_of_2_0_0_opens_whole() {
+    let (folder, mut nodes) = unpack("2.0.0");
     nodes.iter_mut().for_each(start);
     check_upgraded(folder.path(), &mut nodes);
 }
@@ -89,13 +89,22 @@ fn a_killed_cluster_of_0_1_0_opens_whole() {
 }
 
 #[test]
-fn a_killed_cluster_of_1_1_0_waits_for_its_last_member_and_then_opens_whole() {
+fn a_killed_cluster_of_1_1_0_opens_whole() {
     let (folder, mut nodes) = unpack("1.1.0");
+    nodes.iter_mut().for_each(start);
+    check_upgraded(folder.path(), &mut nodes);
+}
+
+#[test]
+fn a_killed_cluster_of_1_2_0_waits_for_its_last_member_and_then_opens_whole() {
+    let (folder, mut nodes) = unpack("1.2.0");
     nodes[..2].iter_mut().for_each(start);
     let waiting = nodes[0].next_log_line("too old to serve");
     assert!(waiting.contains("n3"), "{waiting}");
-    let refused = nodes[0].run(&["grant", "revoke", "kept"]);
-    assert!(text(&refused.stderr).contains("TB-ADMIN-TOO-OLD"), "{refused:?}");
+    for change in [&["grant", "revoke", "kept"][..], &["cluster", "rotate-ca"]] {
+        let refused = nodes[0].run(change);
+        assert!(text(&refused.stderr).contains("TB-ADMIN-TOO-OLD"), "{refused:?}");
+    }
     assert!(text(&nodes[0].run(&["cluster", "status"]).stdout).contains("n3"));
     start(&mut nodes[2]);
     check_upgraded(folder.path(), &mut nodes);
