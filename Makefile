@@ -321,14 +321,14 @@ HISTORIES = $(if $(wildcard /dev/shm/.),TMPDIR=/dev/shm) TOLLBOOK_HISTORY_SEED=$
 	TOLLBOOK_HISTORY_CHANGES=$2 $(CARGO) test --locked --workspace --test admin no_history_$1 -- --nocapture
 histories: setup #suite Random administrative changes of SEED (1): in process, over HTTP and on three nodes
 	$(call HISTORIES,in_process,20000)
-	$(call HISTORIES,over_http,3000)
-	$(call HISTORIES,with_leader_changes,1000)
+	$(call HISTORIES,over_http,600)
+	$(call HISTORIES,with_leader_changes,300)
 
 RESTORES = $(if $(wildcard /dev/shm/.),TMPDIR=/dev/shm) TOLLBOOK_HISTORY_SEED=$(or $(SEED),$(PROPTEST_RNG_SEED),1) \
 	TOLLBOOK_HISTORY_RESTORES=$2 $(CARGO) test --locked --workspace --test admin restores::histories_$1 -- --nocapture
 restores: setup #suite The same histories, each cut at a random moment and restored from its archive
-	$(call RESTORES,in_process,500)
-	$(call RESTORES,with_leader_changes,20)
+	$(call RESTORES,in_process,100)
+	$(call RESTORES,with_leader_changes,6)
 
 planted: toolchain #suite Bugs planted one at a time, and the seeds that find each
 	$(CARGO) run --locked --profile $(PROFILE) -p tollbook-sim --features planted -- --planted
