@@ -8,7 +8,9 @@ use std::sync::Arc;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Extension, Path, RawQuery, Request, State};
 use axum::handler::Handler;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
@@ -30,6 +32,10 @@ pub(crate) type AnyObject = BTreeMap<String, serde_json::Value>;
 
 /// Adds a type to a schema collection, and returns the schema that refers to it.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
+
+/// A handler without its own type.
+type ErasedHandler =
+    Arc<dyn Fn(Request, Arc<AdminContext>) -> BoxFuture<'static, Response> + Send + Sync>;
 
 pub(crate) struct AdminRoute {
     pub(crate) method: Method,
@@ -73,14 +79,17 @@ impl AdminRoute {
     ) -> Self {
         let mut input = RouteInput::default();
         T::describe(&mut input);
-        let filter = MethodFilter::try_from(method.clone()).expect("routes use standard methods");
+        // Axum wraps a handler in a dozen services. For each method of each of them, the compiler
+        // would prove again that the handler's future is `Send`, through all types of the state.
+        let erased: ErasedHandler =
+            Arc::new(move |request, context| Box::pin(handler.clone().call(request, context)));
         Self {
+            handler: method_router(&method, erased),
             method,
             path,
             needs,
             teams: TeamUse::Closed,
             summary,
-            handler: on(filter, handler),
             input,
             outputs: Vec::new(),
         }
@@ -148,6 +157,11 @@ impl AdminRoute {
         self.input.headers.push(name);
         self
     }
+}
+
+fn method_router(method: &Method, handler: ErasedHandler) -> MethodRouter<Arc<AdminContext>> {
+    let filter = MethodFilter::try_from(method.clone()).expect("routes use standard methods");
+    on(filter, move |State(context), request: Request| handler(request, context))
 }
 
 /// A route that needs no token.
