@@ -1,6 +1,6 @@
 //! Batch deduplication, and the rejection of invalid batches.
 
-use crate::world::{World, allow, charge, intent};
+use crate::world::{World, allow, charge, counter, intent, members};
 use tollbook_state::codec::{
     CodecError, command_bytes, decode_batch, encode_batch, encode_batch_of,
 };
@@ -78,6 +78,29 @@ fn a_batch_with_an_unknown_encoding_version_is_rejected() {
     let effects = world.batch(&bytes);
     let error = Rejection::Undecodable(CodecError::UnknownVersion { version: 2 });
     assert_eq!((effects.rejected, effects.receipts), (Some(error), None));
+}
+
+#[test]
+fn a_batch_with_a_command_above_the_cluster_version_is_skipped() {
+    let mut world = World::of_first_version(9);
+    let mut other = world.clone();
+    let admit = Command::Intent(intent(vec![allow(1, vec![charge(0, 1)])]));
+    let counters = vec![counter("calls", 7)];
+    let import = Command::CountersPut { actor: "restore".into(), counters };
+    let place = BatchId { node: 1, boot: 1, sequence: 1 };
+    let bytes = encode_batch(&Batch { place, commands: vec![admit, import] });
+    let effects = world.batch(&bytes);
+    let rejection = Rejection::Version { command: 2, cluster: 1 };
+    assert_eq!(effects.rejected, Some(rejection));
+    assert_eq!(effects.receipts.unwrap().results, [CommandResult::Rejected(rejection)]);
+    // The state must equal that of a member that cannot decode the batch.
+    other.batch(&[1, 1, 1, 1, 1, 255]);
+    assert_eq!(world.state, other.state);
+    // The same batch is applied once the cluster version is high enough.
+    world.membership(&members(&[1]));
+    world.upgrade_to(2);
+    assert_eq!(world.batch(&bytes).rejected, None);
+    assert_eq!((world.state.calls.open_count(), world.used()), (1, 7));
 }
 
 #[test]

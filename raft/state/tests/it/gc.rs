@@ -12,7 +12,8 @@ use tollbook_state::command::{
     PolicyDigest, PolicyPut, Scope, Status, TokenHash, Window,
 };
 use tollbook_state::{
-    Account, CommandResult, Counter, CounterKey, ElementResult, Pruned, State, Unauthorised, limits,
+    Account, Bound, CommandResult, Counter, CounterKey, ElementResult, Pruned, State, Unauthorised,
+    limits,
 };
 
 const DAY: u64 = 24 * HOUR;
@@ -333,6 +334,34 @@ fn grants_are_deleted_in_the_order_in_which_they_ended() {
     world.one(Command::Seal);
     let left: Vec<&str> = world.state.grants.iter().map(|grant| &*grant.label).collect();
     assert_eq!(left, ["ci-bot", "g2"]);
+}
+
+#[test]
+fn at_the_grant_limit_the_oldest_ended_grant_is_deleted_early() {
+    const MOST: usize = 10;
+    let mut world = World::of_version(GARBAGE_COLLECTION);
+    world.lower_limit(Bound::Grants, MOST);
+    let now = START + HOUR;
+    let put = |number: u8, expires: Option<u64>| {
+        Command::GrantPut(GrantPut {
+            grant: GrantId([b'a' + number; 12]),
+            label: format!("g{number}"),
+            token: TokenHash([b'a' + number; 32]),
+            expires: expires.map(Micros),
+            ..grant_put()
+        })
+    };
+    // With the world's own grant, the first nine reach the limit.
+    let mut commands = vec![put(0, Some(now - 1)), put(1, Some(now + 1))];
+    commands.extend((2..11).map(|number| put(number, None)));
+    set_clock(&mut world, now);
+    let results = world.run(commands);
+    let made = CommandResult::Put { revision: 1, changed: true };
+    assert_eq!(results[..9], vec![made.clone(); 9]);
+    assert_eq!(results[9], made, "there was one that had ended");
+    assert_eq!(results[10], world.state.full(Bound::Grants));
+    assert_eq!(world.state.limit(Bound::Grants).to_string(), "10 grants");
+    assert_eq!(world.state.grants.iter().count(), MOST);
 }
 
 #[test]
