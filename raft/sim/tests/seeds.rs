@@ -1,14 +1,16 @@
 //! Runs a few seeds and every seed that has ever failed, and checks that runs are deterministic.
 
-use std::fs;
 use std::ops::Range;
 use std::path::Path;
-use std::thread;
+use std::{env, fs, thread};
 
 use tollbook_sim::{Fault, Outcome, Setting, run};
 
-/// `make sim`, which is part of `make nightly`, runs more.
-const SEEDS: u64 = 20;
+/// How many seeds a test runs: `quick` in `make test`, and `thorough` in `make nightly`. One seed
+/// takes several seconds, and `make suite NAME=sim` runs hundreds in an optimised build.
+fn seed_count(quick: u64, thorough: u64) -> u64 {
+    if env::var_os("TOLLBOOK_THOROUGH").is_some() { thorough } else { quick }
+}
 
 fn holds(seed: u64, setting: &Setting) -> Outcome {
     let outcome = run(seed, setting, None);
@@ -23,26 +25,27 @@ fn the_invariants_hold_for_a_few_seeds() {
         let outcomes = seeds.map(|seed| holds(seed, &Setting::default()));
         outcomes.map(|outcome| outcome.records).sum()
     };
-    // This is the longest test of its binary, so it would leave the other cores idle.
+    let count = seed_count(2, 20);
+    // With many seeds, this test would outlast the others and leave their cores idle.
     let records = thread::scope(|scope| {
-        let first_half = scope.spawn(|| records_of(0..SEEDS / 2));
-        records_of(SEEDS / 2..SEEDS) + first_half.join().unwrap()
+        let first_half = scope.spawn(|| records_of(0..count / 2));
+        records_of(count / 2..count) + first_half.join().unwrap()
     });
     // A simulation in which nothing happens would satisfy every invariant.
-    assert!(records > 100 * usize::try_from(SEEDS).unwrap());
+    assert!(records > 100 * usize::try_from(count).unwrap());
 }
 
 #[test]
 fn a_cluster_of_one_holds_as_well() {
     let setting = Setting { nodes: Some(1), ..Setting::default() };
-    for seed in 0..10 {
+    for seed in 0..seed_count(2, 10) {
         assert_eq!(holds(seed, &setting).nodes, 1);
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in 0..3 {
+    for seed in 0..seed_count(1, 3) {
         let first = run(seed, &Setting::default(), None);
         let again = run(seed, &Setting::default(), None);
         assert!(first.events > 1000);
