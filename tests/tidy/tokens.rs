@@ -39,8 +39,10 @@ fn without_tests(tokens: TokenStream) -> Vec<TokenTree> {
 }
 
 fn is_test_only(group: &Group) -> bool {
-    let text = group.stream().to_string().replace(' ', "");
-    group.delimiter() == Delimiter::Bracket && text == "cfg(test)"
+    // Printing every group would print each token once for each group around it.
+    group.delimiter() == Delimiter::Bracket
+        && is_word(group.stream().into_iter().next().as_ref(), "cfg")
+        && group.stream().to_string().replace(' ', "") == "cfg(test)"
 }
 
 fn ends_an_item(token: &TokenTree) -> bool {
