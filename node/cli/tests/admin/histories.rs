@@ -21,6 +21,8 @@ use std::env;
 
 use regex::Regex;
 
+use tollbook_kit::cases;
+
 use self::cluster::Deployment;
 use self::generator::{StepSeed, templates};
 use self::runner::{Finding, run};
@@ -69,22 +71,22 @@ fn every_route_that_changes_something_has_a_generator_or_a_reason() {
 
 #[test]
 fn no_history_in_process_widens_access_or_loses_a_restriction() {
-    check(Deployment::InProcess, 400, 600);
+    check(Deployment::InProcess, &HistorySize { quick_steps: 400, steps: 400, changes: 600 });
 }
 
 #[test]
 fn no_history_with_default_settings_loses_a_restriction() {
-    check(Deployment::Defaults, 400, 300);
+    check(Deployment::Defaults, &HistorySize { quick_steps: 200, steps: 400, changes: 300 });
 }
 
 #[test]
 fn no_history_over_http_widens_access_or_loses_a_restriction() {
-    check(Deployment::Nodes(1), 80, 40);
+    check(Deployment::Nodes(1), &HistorySize { quick_steps: 30, steps: 80, changes: 40 });
 }
 
 #[test]
 fn no_history_with_leader_changes_widens_access_or_loses_a_restriction() {
-    check(Deployment::Nodes(3), 80, 1);
+    check(Deployment::Nodes(3), &HistorySize { quick_steps: 20, steps: 80, changes: 1 });
 }
 
 fn setting(name: &str) -> Option<u64> {
@@ -95,14 +97,23 @@ fn first_seed() -> u64 {
     setting("TOLLBOOK_HISTORY_SEED").or_else(|| setting("PROPTEST_RNG_SEED")).unwrap_or(1)
 }
 
-/// Runs histories of `length` steps until they have applied this many changes.
-fn check(deployment: Deployment, length: u64, changes: u64) {
-    let wanted = setting("TOLLBOOK_HISTORY_CHANGES").unwrap_or(changes);
+/// `make test` runs one history of `quick_steps`. Other runs have histories of `steps`, until they
+/// have applied `changes` or the number in `TOLLBOOK_HISTORY_CHANGES`.
+struct HistorySize {
+    quick_steps: usize,
+    steps: usize,
+    changes: usize,
+}
+
+fn check(deployment: Deployment, size: &HistorySize) {
+    let given = setting("TOLLBOOK_HISTORY_CHANGES");
+    let wanted = given.unwrap_or_else(|| cases(1, size.changes) as u64);
+    let length = if given.is_some() { size.steps } else { cases(size.quick_steps, size.steps) };
     let mut applied = BTreeMap::<&str, u64>::new();
     let mut sent = 0;
     let mut reports = BTreeMap::new();
     for seed in first_seed().. {
-        let steps = Vec::from_iter((0..length).map(|at| StepSeed::new(seed, at)));
+        let steps = Vec::from_iter((0..length as u64).map(|at| StepSeed::new(seed, at)));
         let outcome = run(deployment, &steps);
         sent += outcome.sent;
         for template in outcome.applied {

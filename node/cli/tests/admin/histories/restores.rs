@@ -17,7 +17,7 @@ use tollbook_archive::{UnpackPurpose, unpack_folder};
 use tollbook_daemon::offline::backup::read_state;
 use tollbook_gate::gateway::Gateway;
 use tollbook_kit::issuer::word;
-use tollbook_kit::{Node, code, eventually, run};
+use tollbook_kit::{Node, cases, code, eventually, run};
 use tollbook_state::{ArchivePlace, State};
 
 use super::assertions::differences;
@@ -29,7 +29,9 @@ use super::runner::{History, PLANTED, groups_of};
 use super::{first_seed, setting};
 use crate::archive::{files_in, signed_size, wait_for_rows};
 
-const STEPS_MAX: u64 = 60;
+const STEPS_MAX: usize = 60;
+/// The same in `make test`.
+const QUICK_STEPS_MAX: usize = 15;
 /// The cut comes up to this long after its step has begun.
 const CUT_MILLIS_MAX: u64 = 300;
 /// The keys of the rows that every Raft entry changes.
@@ -39,7 +41,7 @@ type StoredRows = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[test]
 fn histories_in_process_restore_to_the_lost_cluster() {
-    check(Deployment::InProcess, 3);
+    check(Deployment::InProcess, cases(1, 3));
 }
 
 #[test]
@@ -57,12 +59,14 @@ struct Coverage {
     probes_that_ran: usize,
 }
 
-fn check(deployment: Deployment, histories: u64) {
+fn check(deployment: Deployment, histories: usize) {
     let mut coverage = Coverage::default();
     let first = first_seed();
-    for seed in first..first + setting("TOLLBOOK_HISTORY_RESTORES").unwrap_or(histories) {
+    let given = setting("TOLLBOOK_HISTORY_RESTORES");
+    let steps_max = if given.is_some() { STEPS_MAX } else { cases(QUICK_STEPS_MAX, STEPS_MAX) };
+    for seed in first..first + given.unwrap_or(histories as u64) {
         let mut history = ArchivedHistory::start(deployment);
-        history.run_and_cut(seed);
+        history.run_and_cut(seed, steps_max as u64);
         history.check_cut(&mut coverage);
         history.check_end(&mut coverage);
         eprintln!("seed {seed}: {coverage:?}");
@@ -102,9 +106,9 @@ impl ArchivedHistory {
         self.home.path().join(name)
     }
 
-    fn run_and_cut(&mut self, seed: u64) {
+    fn run_and_cut(&mut self, seed: u64, steps_max: u64) {
         let choice = StepSeed::new(seed, u64::MAX);
-        let steps = 1 + choice.draw("steps") % STEPS_MAX;
+        let steps = 1 + choice.draw("steps") % steps_max;
         let cut_step = steps - 1 - choice.draw("cut") % steps.min(8);
         let delay = Duration::from_millis(choice.draw("delay") % CUT_MILLIS_MAX);
         let [archive, cut] = ["archive", "cut"].map(|name| self.path(name));
