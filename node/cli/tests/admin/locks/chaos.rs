@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -16,6 +17,7 @@ use crate::tools::fixture::{Agent, ClusterFixture};
 /// at `wiki`.
 const SELECTORS: [&str; 4] =
     [r#""user":"ann""#, r#""grant":"ann""#, r#""server":"bank""#, r#""tool":"pay""#];
+const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Counts the responses to calls that began after a lock was acknowledged.
 #[derive(Default)]
@@ -33,6 +35,10 @@ impl Round {
             let is_after = self.is_acknowledged.load(SeqCst);
             let (server, tool) = if is_target { ("bank", "pay") } else { ("wiki", "read") };
             let answer = call_at(client, agent, server, tool);
+            if answer.is_empty() {
+                // The node is down, and retrying at once would take the cores from the others.
+                thread::sleep(RECONNECT_PAUSE);
+            }
             let is_served = answer.contains(r#""text":"ran""#);
             let is_denied = answer.contains(LOCKED) || answer.contains("DENIED");
             let counter = match (is_target, is_after, is_served, is_denied) {
