@@ -1,4 +1,4 @@
-//! Chooses the commit that the binary reports.
+//! Chooses the commit that the binary reports, and how a debug build is linked.
 //!
 //! Watching git's `HEAD` links the binary again after every commit, so only a release build by
 //! Cargo alone does that, such as `cargo install`. Debug builds report `dev`. `make` sets
@@ -29,7 +29,21 @@ fn commit_from_git() -> Option<String> {
     git(&["rev-parse", "HEAD"])
 }
 
+/// Links a debug build at a fixed address. It has half a million relocations, which would take half
+/// of the time of each command that a test runs. `TOLLBOOK_PIE=1` keeps it position-independent, as
+/// every optimised build is.
+fn avoid_relocations() {
+    println!("cargo::rerun-if-env-changed=TOLLBOOK_PIE");
+    let value = |name| std::env::var(name).unwrap_or_default();
+    let is_dynamic_linux = value("TARGET").ends_with("-linux-gnu")
+        && !value("CARGO_CFG_TARGET_FEATURE").contains("crt-static");
+    if value("PROFILE") == "debug" && is_dynamic_linux && value("TOLLBOOK_PIE").is_empty() {
+        println!("cargo::rustc-link-arg=-no-pie");
+    }
+}
+
 fn main() {
+    avoid_relocations();
     println!("cargo::rerun-if-env-changed=TOLLBOOK_COMMIT");
     let given = std::env::var("TOLLBOOK_COMMIT").ok();
     let commit = given.filter(|given| !given.is_empty());
