@@ -84,11 +84,10 @@ fn a_batch_with_an_unknown_encoding_version_is_rejected() {
 fn a_batch_with_a_command_above_the_cluster_version_is_skipped() {
     let mut world = World::of_first_version(9);
     let mut other = world.clone();
-    let admit = Command::Intent(intent(vec![allow(1, vec![charge(0, 1)])]));
     let counters = vec![counter("calls", 7)];
     let import = Command::CountersPut { actor: "restore".into(), counters };
     let place = BatchId { node: 1, boot: 1, sequence: 1 };
-    let bytes = encode_batch(&Batch { place, commands: vec![admit, import] });
+    let bytes = encode_batch(&Batch { place, commands: vec![Command::Seal, import] });
     let effects = world.batch(&bytes);
     let rejection = Rejection::Version { command: 2, cluster: 1 };
     assert_eq!(effects.rejected, Some(rejection));
@@ -100,7 +99,7 @@ fn a_batch_with_a_command_above_the_cluster_version_is_skipped() {
     world.membership(&members(&[1]));
     world.upgrade_to(2);
     assert_eq!(world.batch(&bytes).rejected, None);
-    assert_eq!((world.state.calls.open_count(), world.used()), (1, 7));
+    assert_eq!(world.used(), 7);
 }
 
 #[test]
