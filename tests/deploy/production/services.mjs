@@ -13,7 +13,13 @@ import tls from "node:tls";
 const [modules, serverUrl, minioUrl] = process.argv.slice(2);
 const { default: Provider } = await import(`${modules}/oidc-provider/lib/index.js`);
 
-const GROUPS = { anna: ["platform"], ben: ["security"], cora: ["support"] };
+const GROUPS = {
+  anna: ["platform"],
+  ben: ["security"],
+  cora: ["support"],
+  carl: ["support"],
+  dana: ["developers"],
+};
 const secret = (name) => readFileSync(`inputs/secrets/${name}`, "utf8").trim();
 
 const provider = new Provider("https://login.example.com", {
@@ -58,7 +64,22 @@ const HOSTS = {
 const keys = { cert: readFileSync("services.crt"), key: readFileSync("services.key") };
 const route = (request, response) =>
   (HOSTS[request.headers.host] ?? (() => response.writeHead(404).end()))(request, response);
-const receiveSyslog = (socket) =>
-  socket.on("data", (chunk) => appendFileSync("syslog.received", chunk)).on("error", () => {});
+
+/** Stores whole messages, one a line, so that those of two connections do not mix. */
+function receiveSyslog(socket) {
+  let unread = Buffer.alloc(0);
+  socket.on("error", () => {});
+  socket.on("data", (chunk) => {
+    unread = Buffer.concat([unread, chunk]);
+    // Each message follows its length and a space.
+    for (let space = unread.indexOf(" "); space > 0; space = unread.indexOf(" ")) {
+      const end = space + 1 + Number(unread.subarray(0, space).toString());
+      if (unread.length < end) break;
+      appendFileSync("syslog.received", `${unread.subarray(space + 1, end)}\n`);
+      unread = unread.subarray(end);
+    }
+  });
+}
+
 tls.createServer(keys, receiveSyslog).listen(6514);
 https.createServer(keys, route).listen(443, () => console.log("listening"));

@@ -1,0 +1,131 @@
+"""The invariants that the gateway is known to break. Remove an entry with its fix; its scenario must then pass."""
+
+import re
+from dataclasses import dataclass
+
+from history import History, Invariant, Violation
+
+
+@dataclass(frozen=True)
+class Symptom:
+    invariant: Invariant
+    # A regular expression for the violation's text.
+    pattern: str = ""
+
+
+@dataclass(frozen=True)
+class KnownFailure:
+    what: str
+    # It is an error if this fixed scenario does not show the first symptom.
+    scenario: str
+    # The symptoms are excused only once one of these faults has begun. Without any, they always are.
+    causes: list[str]
+    symptoms: list[Symptom]
+
+    def explains(self, violation: Violation, history: History) -> bool:
+        begun = {fault.kind for fault in history.disruptions if fault.began <= violation.time}
+        if self.causes and not begun.intersection(self.causes):
+            return False
+        return any(matches(symptom, violation) for symptom in self.symptoms)
+
+    def is_shown(self, history: History) -> bool:
+        return any(self.explains(it, history) and matches(self.symptoms[0], it) for it in history.violations)
+
+
+def matches(symptom: Symptom, violation: Violation) -> bool:
+    return symptom.invariant is violation.invariant and bool(re.search(symptom.pattern, violation.text))
+
+
+KNOWN_FAILURES = [
+    KnownFailure(
+        "idle streams take all places for requests that a node passes on",
+        scenario="crowd",
+        causes=["Crowd"],
+        symptoms=[
+            Symptom(Invariant.NO_REFUSAL, "too many calls are in flight"),
+            Symptom(Invariant.NO_REFUSAL, "idle clients have no stream"),
+        ],
+    ),
+    # On busy cores a node pauses without a fault, so these two have no cause.
+    KnownFailure(
+        "after a pause, two nodes hold one session",
+        scenario="long-pauses",
+        causes=[],
+        symptoms=[Symptom(Invariant.ONE_REFUSAL)],
+    ),
+    KnownFailure(
+        "a late heartbeat loses the results of requests that a node has passed on",
+        scenario="short-pauses",
+        causes=[],
+        symptoms=[
+            Symptom(Invariant.RESULT, "outcome unknown.*although the log has `ok`"),
+            Symptom(Invariant.NO_REFUSAL, "outcome unknown|this node is stopping"),
+        ],
+    ),
+    KnownFailure(
+        "after a server's passing error, its session is replaced without a word",
+        scenario="server-errors",
+        causes=["ServerErrors"],
+        symptoms=[Symptom(Invariant.CHOSEN_STATE, "database: .* ran on database production")],
+    ),
+    KnownFailure(
+        "after a server's restart, its session is replaced without a word",
+        scenario="server-restart",
+        causes=["ServerRestart"],
+        symptoms=[Symptom(Invariant.CHOSEN_STATE, "database: .* ran on database production")],
+    ),
+    KnownFailure(
+        "a stdio server's saved data depends on the node",
+        scenario="new-sessions",
+        causes=[],
+        symptoms=[Symptom(Invariant.CHOSEN_STATE, "the memory server has lost")],
+    ),
+    KnownFailure(
+        "results that a client does not read stay in memory",
+        scenario="frozen-clients",
+        causes=["FrozenClients"],
+        symptoms=[Symptom(Invariant.MEMORY)],
+    ),
+    KnownFailure(
+        "a node stops while its stderr is not read",
+        scenario="unread-stderr",
+        causes=["UnreadStderr"],
+        symptoms=[Symptom(Invariant.NO_REFUSAL, "no response within"), Symptom(Invariant.NAMED, "stderr")],
+    ),
+    KnownFailure(
+        "no finding names a follower's hung disk",
+        scenario="hung-follower",
+        causes=["HungDisk"],
+        symptoms=[Symptom(Invariant.NAMED, "the disk of the follower")],
+    ),
+    KnownFailure(
+        "no finding names a leader's hung disk",
+        scenario="hung-leader",
+        causes=["HungDisk"],
+        symptoms=[Symptom(Invariant.NAMED, "the disk of the leader")],
+    ),
+    KnownFailure(
+        "a node with a new peer address never rejoins",
+        scenario="moved-node",
+        causes=["Move"],
+        symptoms=[Symptom(Invariant.SPARE, r"moves to [\d.]+, and does not rejoin")],
+    ),
+    KnownFailure(
+        "an emptied archive counts as new, and is left with a gap",
+        scenario="emptied-archive",
+        causes=["EmptiedArchive"],
+        symptoms=[Symptom(Invariant.NAMED, "the archive is emptied"), Symptom(Invariant.EVIDENCE, "^the archive")],
+    ),
+    KnownFailure(
+        "the Git server cannot commit in the default sandbox",
+        scenario="commits",
+        causes=[],
+        symptoms=[Symptom(Invariant.TASKS, "git_commit .*/etc/gitconfig")],
+    ),
+    KnownFailure(
+        "the Overview counts each round of a call that asks its user as a call",
+        scenario="confirmations",
+        causes=[],
+        symptoms=[Symptom(Invariant.COUNTS, "`decided` calls of bea@")],
+    ),
+]
