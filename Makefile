@@ -160,7 +160,7 @@ deploy-test: packages #suite Install and run what is in dist/: systemd, image, H
 	bash tests/deploy/run
 
 test-packages: setup #suite Package the test binaries, and run the deployment SUITES on them; needs root
-	$(CARGO) build --locked --profile test --workspace --bin tollbook --bin tollbook-verify
+	TOLLBOOK_PIE=1 $(CARGO) build --locked --profile test --workspace --bin tollbook --bin tollbook-verify
 	tests/deploy/package-test-binaries $(CARGO_TARGET_DIR)/debug $(or $(SUITES),files image chart)
 
 desktop-test: desktop #suite The programs for users' machines: run on Linux and Wine, linted for macOS
