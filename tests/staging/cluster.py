@@ -56,7 +56,8 @@ class ClusterNode(Process):
         # This end keeps the pipe open while the node restarts.
         self.stderr = os.open(pipe, os.O_RDWR | os.O_NONBLOCK)
         self.log_reader = Process(log, "cat", pipe).start()
-        self.wrapper = ["bash", "-c", f'exec "$@" 2>{pipe}', "bash", *machine.enter, *UNPRIVILEGED]
+        # Many kernels share the CPU fairly between sessions, so the node gets one of its own.
+        self.wrapper = ["bash", "-c", f'exec "$@" 2>{pipe}', "bash", "setsid", *machine.enter, *UNPRIVILEGED]
 
     def launch(self) -> None:
         self.start(wrapper=self.wrapper)

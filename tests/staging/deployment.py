@@ -25,7 +25,6 @@ TUTORIAL_HELPERS = REPOSITORY / "tests/deploy/production"
 SSO_URL = "https://sso.example.com"
 # Users take turns between the example's balancing and plain round robin.
 BALANCER_URLS = ["https://mcp.example.com", f"https://mcp.example.com:{ROUND_ROBIN_PORT}"]
-SSO_USERS = ["cora", "carl", "dana"]
 # These take seconds to start, so a fixed scenario has only those that it needs.
 OPTIONAL_SERVERS = ["files", "git", "sqlite", "memory", "bank"]
 GUARDRAILS = ["no-secrets", "user-rate-limit"]
@@ -65,7 +64,9 @@ class Deployment:
         self.administrator = self.add_role("administrator")
         self.approver = self.add_role("approver")
         self.apply_configuration()
-        self.provision_users()
+        self.scim_token = self.nodes[0].run("scim", "token").strip()
+        for role in ("administrator", "approver"):
+            self.provision(role)
 
     def start_services(self) -> dict[str, Path]:
         """Returns the files with their secrets, by the name of the stored credential."""
@@ -116,12 +117,11 @@ class Deployment:
         policy = first.run("policy", "recommend", server, *facts)
         return with_questions(policy) if server == "bank" else policy
 
-    def provision_users(self) -> None:
-        token = self.nodes[0].run("scim", "token").strip()
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/scim+json"}
-        for user in SSO_USERS:
-            body = {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], "userName": f"{user}@example.com"}
-            fetch(f"{SSO_URL}/scim/v2/Users", json.dumps(body), headers)
+    def provision(self, user_name: str) -> None:
+        """As the identity provider does. `status` warns of any user with access who is not provisioned."""
+        headers = {"Authorization": f"Bearer {self.scim_token}", "Content-Type": "application/scim+json"}
+        body = {"schemas": ["urn:ietf:params:scim:schemas:core:2.0:User"], "userName": user_name}
+        fetch(f"{SSO_URL}/scim/v2/Users", json.dumps(body), headers)
 
     def api(self, node: ClusterNode, path: str, body: Json | None = None, token: str | None = None) -> Any:
         """A request to the admin API, by default as an administrator."""
@@ -140,12 +140,14 @@ class Deployment:
 
     def create_grant(self, user: str, servers: list[str]) -> str:
         """Each server has the policy of its name. Returns the token."""
+        self.provision(f"{user}@example.com")
         first, *more = ({"server": server, "policy": server} for server in servers)
         grant = {"name": user, "owner": f"{user}@example.com", **first, "more_servers": more}
         return str(self.api(self.nodes[0], "grants", grant)["token"])
 
     def sign_in(self, user: str, endpoint: str) -> str:
         """Signs in through the browser, as an AI client does. Returns the access token."""
+        self.provision(f"{user}@example.com")
         codes = []
 
         def receive_code(request: Request) -> Response:

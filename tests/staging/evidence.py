@@ -3,16 +3,18 @@
 import json
 import re
 import time
+from datetime import datetime
 from pathlib import Path
 
 from cluster import TOLLBOOK, VERIFIER, ClusterNode
+from deployment import Deployment
 from history import History, Invariant
 from mcp_kit import Json
 from tollbook_kit import Argument, Failure, run
 
 RECEIVED = Path("syslog.received")
 RAW_COPY = Path("syslog.raw")
-# An export tries again within 30 s.
+# An export tries again within 30 s, and the archive uploads as often.
 DELIVERY_SECONDS = 45
 
 
@@ -44,6 +46,17 @@ def check_siem(history: History, node: ClusterNode, calls: list[Json]) -> None:
         history.violate(Invariant.EVIDENCE, f"the SIEM lacks the events of {len(missing)} calls")
     RAW_COPY.write_text("".join(line for line in received.splitlines(keepends=True) if "CEF:0|" not in line))
     checked(history, "the SIEM's copy", TOLLBOOK, "audit", "compare", node.dir, RAW_COPY, "--to", str(last_index))
+
+
+def wait_for_upload(deployment: Deployment, calls: list[Json]) -> None:
+    """Only says when to look: `check_archive` finds out what the archive really has."""
+    last_call = datetime.fromisoformat(calls[-1]["time"])
+    deadline = time.time() + DELIVERY_SECONDS
+    while time.time() < deadline:
+        complete_at = deployment.api(deployment.leader(), "health")["archive"]["complete_at"]
+        if complete_at and datetime.fromisoformat(complete_at) > last_call:
+            return
+        time.sleep(1)
 
 
 def check_logs(history: History, nodes: list[ClusterNode]) -> None:

@@ -162,6 +162,7 @@ class UnreadStderr(NodeFault):
         fault = f"nothing reads the stderr of {victim}"
         with self.lasting(stage, fault):
             node.log_reader.child.send_signal(signal.SIGSTOP)
+            os.waitid(os.P_PID, node.log_reader.child.pid, os.WSTOPPED)
             # These stand for the earlier lines that the reader has not taken.
             for size in (PIPE_PAGE_BYTES, 1):
                 with suppress(BlockingIOError):

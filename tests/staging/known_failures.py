@@ -48,7 +48,7 @@ KNOWN_FAILURES = [
     ),
     # On busy cores a node pauses without a fault, so these two have no cause.
     KnownFailure(
-        "after a pause, two nodes hold one session",
+        "after a takeover, two nodes hold one session",
         scenario="long-pauses",
         causes=[],
         symptoms=[Symptom(Invariant.ONE_REFUSAL)],

@@ -6,6 +6,7 @@ from contextlib import ExitStack, suppress
 
 import evidence
 import invariants
+import starvation
 from clients import TaskInterrupted
 from deployment import BALANCER_URLS, Deployment
 from faults import Fault, Stage
@@ -35,7 +36,8 @@ async def wait_for_recovery(stage: Stage) -> None:
     history = stage.history
     if complaints := await wait_until_healthy(stage.deployment.nodes):
         history.violate(Invariant.SPARE, f"`status` is not healthy: {complaints}")
-    last_end = max((fault.ended for fault in history.disruptions if fault.fails_calls), default=0)
+    planned = [fault for fault in history.disruptions if fault.kind != starvation.KIND]
+    last_end = max((fault.ended for fault in planned if fault.fails_calls), default=0)
     await asyncio.sleep(last_end + RECOVERY_SECONDS - time.time())
     await stage.workload.wait_for_round()
 
@@ -103,7 +105,7 @@ async def check_spare_node(stage: Stage, seed: int) -> None:
 async def perform(scenario: Scenario, deployment: Deployment, history: History) -> None:
     workload = Workload(deployment, history, scenario.seed)
     stage = Stage(deployment, workload, history)
-    await workload.start()
+    await workload.start(scenario.visitor_count())
     await asyncio.gather(workload.wait_for_round(), workload.connect_idle_clients(scenario.idle_clients))
     level_mib = max(node.memory_mib() for node in deployment.nodes)
     history.note(f"each task has run, and {scenario.idle_clients} idle clients are connected")
@@ -114,12 +116,13 @@ async def perform(scenario: Scenario, deployment: Deployment, history: History) 
     await workload.stop()
 
     rows = await asyncio.to_thread(check_calls, stage)
-    history.note(f"the clients have stopped, after {len(rows)} calls")
+    unexcused = sum(not any(fault.overlaps(call) for fault in history.disruptions) for call in history.calls)
+    starved = sum(fault.kind == starvation.KIND for fault in history.disruptions)
+    history.note(f"{len(history.calls)} calls, {unexcused} of them without an excuse; a node starved {starved} times")
     await asyncio.to_thread(check_overview, stage)
     await asyncio.to_thread(evidence.check_siem, history, deployment.nodes[0], rows)
     await check_spare_node(stage, scenario.seed)
-    # A leader uploads its last records when it stops. The last node would wait in vain for a quorum.
-    await asyncio.to_thread(deployment.leader().stop)
+    await asyncio.to_thread(evidence.wait_for_upload, deployment, rows)
     for node in deployment.nodes:
         node.kill()
     evidence.check_logs(history, deployment.nodes)
@@ -131,4 +134,5 @@ def run_scenario(scenario: Scenario, history: History) -> None:
     """Whatever it starts ends with its process namespace."""
     deployment = Deployment(ExitStack(), scenario.optional_servers)
     history.note("the deployment is ready")
+    starvation.start_watching(deployment.nodes, history)
     asyncio.new_event_loop().run_until_complete(perform(scenario, deployment, history))

@@ -1,5 +1,6 @@
 """The fixed scenarios, and those that a seed generates."""
 
+import math
 import random
 from dataclasses import dataclass, field
 
@@ -21,6 +22,7 @@ from faults import (
     SilentCollector,
     UnreadStderr,
 )
+from workload import IDLE_CLIENTS_A_USER
 
 LEADER, FOLLOWER, OTHER_FOLLOWER = 0, 1, 2
 CROWD = 2000
@@ -36,6 +38,12 @@ class Scenario:
     idle_clients: int = 20
     optional_servers: list[str] = field(default_factory=list)
     seed: int = 0
+
+    def visitor_count(self) -> int:
+        faults = self.faults + self.meanwhile
+        crowds = [self.idle_clients, *(fault.count for fault in faults if isinstance(fault, Crowd))]
+        frozen_users = sum(isinstance(fault, FrozenClients) for fault in faults)
+        return frozen_users + sum(math.ceil(clients / IDLE_CLIENTS_A_USER) for clients in crowds)
 
 
 FIXED = {

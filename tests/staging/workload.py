@@ -30,7 +30,7 @@ DEVELOPER_TASKS: dict[str, Task] = {
 }
 # A grant has at most 256 sessions.
 IDLE_CLIENTS_A_USER = 100
-CONNECTING_AT_ONCE = 8
+CONNECTING_AT_ONCE = 20
 WARMING_UP_AT_ONCE = 2
 ROUND_SECONDS = 60
 
@@ -68,7 +68,8 @@ class Workload:
     def add(self, agent: Agent, work: list[Task], pause_seconds: float) -> None:
         self.workers.append(Worker(agent, work, pause_seconds))
 
-    async def start(self) -> None:
+    async def start(self, visitor_count: int) -> None:
+        """Visitors are the users of idle and frozen clients. Their grants must exist before any fault."""
         tasks.create_orders_table(self.deployment.workspace)
         self.typescript = await TypeScriptUsers.start(NPM_PACKAGES)
         self.add_developers()
@@ -77,6 +78,8 @@ class Workload:
         self.add_analysts()
         await self.warm_up()
         self.add_load()
+        visitors = [f"visitor-{number}" for number in range(visitor_count)]
+        self.spare_grants = [(user, self.deployment.create_grant(user, ["shop"])) for user in visitors]
         self.running = [asyncio.create_task(self.repeat(worker, at)) for at, worker in enumerate(self.workers)]
 
     def add_developers(self) -> None:
@@ -199,15 +202,13 @@ class Workload:
                     await self.agent(user, client, url).connect()
 
         for first in range(0, count, IDLE_CLIENTS_A_USER):
-            user = f"idle-{next(self.numbers)}"
-            token = await asyncio.to_thread(self.deployment.create_grant, user, ["shop"])
+            user, token = self.spare_grants.pop()
             await asyncio.gather(*(connect(user, token) for _ in range(min(IDLE_CLIENTS_A_USER, count - first))))
         return clients
 
     async def freeze_clients(self, count: int) -> None:
         """Each asks for a large result, and reads only its beginning."""
-        user = f"frozen-{next(self.numbers)}"
-        token = await asyncio.to_thread(self.deployment.create_grant, user, ["shop"])
+        user, token = self.spare_grants.pop()
         for _ in range(count):
             client = LightClient(self.http, f"{next(self.balancers)}/mcp/shop/", token)
             call = self.history.begin_call(f"{user}@example.com", "shop", "get_export")
