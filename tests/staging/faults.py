@@ -14,14 +14,12 @@ from typing import Any
 from cluster import ClusterNode, replaced
 from deployment import Deployment
 from health import wait_until_healthy, wait_until_named
-from history import RECOVERY_SECONDS, Disruption, History, Invariant
+from history import RECOVERY_SECONDS, SHORT_PAUSE_SECONDS, Disruption, History, Invariant
 from machines import COLLECTOR_ADDRESS
 from minio_kit import ARCHIVE, KEYS
 from servers import DATABASE_STATUS
 from workload import Workload
 
-# The nodes' idle timeout is 1.5 s, so a longer pause cuts a node off.
-SHORT_PAUSE_SECONDS = 1
 # The default of `timeouts.body`, and a margin.
 FROZEN_SECONDS = 35
 PIPE_PAGE_BYTES = 4096
@@ -46,7 +44,7 @@ class Fault:
     @contextmanager
     def lasting(self, stage: Stage, description: str, **excuses: Any) -> Iterator[None]:
         """`excuses` are the fields of `Disruption` that say what clients may notice."""
-        disruption = Disruption(type(self).__name__, description, **excuses)
+        disruption = Disruption(type(self).__name__, **excuses)
         stage.history.disruptions.append(disruption)
         stage.history.note(description)
         yield

@@ -10,6 +10,8 @@ from mcp_kit import Json
 
 # After a node is back, the balancer needs two checks, and a cluster may need an election.
 RECOVERY_SECONDS = 8
+# The nodes' idle timeout is 1.5 s, so a longer pause can cut a node off.
+SHORT_PAUSE_SECONDS = 1
 NOT_SENT_CODE = -31003
 
 
@@ -95,7 +97,6 @@ class Disruption:
     """A fault, and what it excuses. Without `fails_calls`, clients must not notice it."""
 
     kind: str
-    description: str
     began: float = field(default_factory=time.time)
     ended: float = math.inf
     fails_calls: bool = False

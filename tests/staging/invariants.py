@@ -3,6 +3,7 @@
 from collections import Counter, defaultdict
 from typing import Any
 
+import starvation
 from history import Call, Ending, History, Invariant
 from mcp_kit import Json
 from servers import Arrival
@@ -92,7 +93,9 @@ def check_lost_state(history: History) -> None:
             continue
         refusals[call.user, call.server] += 1
         count = refusals[call.user, call.server]
-        losses = sum(fault.concerns(call) and fault.began <= call.ended for fault in history.disruptions)
+        kinds = [fault.kind for fault in history.disruptions if fault.concerns(call) and fault.began <= call.ended]
+        # Starvation is seen many times in a row, and counts once.
+        losses = sum(kind != starvation.KIND for kind in kinds) + (starvation.KIND in kinds)
         if count > losses:
             text = f"refusal {count} after {losses} faults: {call}"
             history.violate(Invariant.ONE_REFUSAL, text, call.ended)

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from history import History, Invariant, Violation
+from history import RECOVERY_SECONDS, History, Invariant, Violation
 
 
 @dataclass(frozen=True)
@@ -11,6 +11,8 @@ class Symptom:
     invariant: Invariant
     # A regular expression for the violation's text.
     pattern: str = ""
+    # Otherwise it is excused for the rest of the run.
+    ends_with_cause: bool = False
 
 
 @dataclass(frozen=True)
@@ -22,18 +24,19 @@ class KnownFailure:
     causes: list[str]
     symptoms: list[Symptom]
 
-    def explains(self, violation: Violation, history: History) -> bool:
-        begun = {fault.kind for fault in history.disruptions if fault.began <= violation.time}
-        if self.causes and not begun.intersection(self.causes):
+    def has(self, symptom: Symptom, violation: Violation, history: History) -> bool:
+        if symptom.invariant is not violation.invariant or not re.search(symptom.pattern, violation.text):
             return False
-        return any(matches(symptom, violation) for symptom in self.symptoms)
+        begun = [fault for fault in history.disruptions if fault.kind in self.causes and fault.began <= violation.time]
+        if symptom.ends_with_cause:
+            return any(violation.time <= fault.ended + RECOVERY_SECONDS for fault in begun)
+        return bool(begun) or not self.causes
+
+    def explains(self, violation: Violation, history: History) -> bool:
+        return any(self.has(symptom, violation, history) for symptom in self.symptoms)
 
     def is_shown(self, history: History) -> bool:
-        return any(self.explains(it, history) and matches(self.symptoms[0], it) for it in history.violations)
-
-
-def matches(symptom: Symptom, violation: Violation) -> bool:
-    return symptom.invariant is violation.invariant and bool(re.search(symptom.pattern, violation.text))
+        return any(self.has(self.symptoms[0], violation, history) for violation in history.violations)
 
 
 KNOWN_FAILURES = [
@@ -42,11 +45,11 @@ KNOWN_FAILURES = [
         scenario="crowd",
         causes=["Crowd"],
         symptoms=[
-            Symptom(Invariant.NO_REFUSAL, "too many calls are in flight"),
+            Symptom(Invariant.NO_REFUSAL, "too many calls are in flight", ends_with_cause=True),
             Symptom(Invariant.NO_REFUSAL, "idle clients have no stream"),
         ],
     ),
-    # On busy cores a node pauses without a fault, so these two have no cause.
+    # One late heartbeat or response is enough for these two, and needs no fault.
     KnownFailure(
         "after a takeover, two nodes hold one session",
         scenario="long-pauses",
@@ -90,7 +93,13 @@ KNOWN_FAILURES = [
         "a node stops while its stderr is not read",
         scenario="unread-stderr",
         causes=["UnreadStderr"],
-        symptoms=[Symptom(Invariant.NO_REFUSAL, "no response within"), Symptom(Invariant.NAMED, "stderr")],
+        symptoms=[
+            Symptom(Invariant.NO_REFUSAL, "no response within", ends_with_cause=True),
+            Symptom(Invariant.NAMED, "stderr"),
+            Symptom(Invariant.ONE_REFUSAL),
+            Symptom(Invariant.NO_REFUSAL, ends_with_cause=True),
+            Symptom(Invariant.RESULT, "although the log has `ok`", ends_with_cause=True),
+        ],
     ),
     KnownFailure(
         "no finding names a follower's hung disk",

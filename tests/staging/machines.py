@@ -17,7 +17,7 @@ SERVICE_NAMES = ["login", "s3", "payments", "slack", "shop", "database"]
 NODE_NAMES = ["a", "b", "c"]
 BALANCER_NAMES = ["mcp", "sso"]
 # No interface has this address, so packets for it vanish without an error.
-NOBODY = "02:00:00:00:00:00"
+UNUSED_HARDWARE_ADDRESS = "02:00:00:00:00:00"
 ETC = Path("/etc")
 CA_BUNDLE = ETC / "ssl/certs/ca-certificates.crt"
 # The namespace has only one user, so HAProxy's account is that user too.
@@ -48,7 +48,7 @@ class Machine:
         run("ip", "-netns", self.name, *command.split())
 
     def drop_packets_to(self, address: str) -> None:
-        self.ip(f"neighbour replace {address} lladdr {NOBODY} dev eth0 nud permanent")
+        self.ip(f"neighbour replace {address} lladdr {UNUSED_HARDWARE_ADDRESS} dev eth0 nud permanent")
 
     def deliver_packets_to(self, address: str) -> None:
         self.ip(f"neighbour delete {address} dev eth0")

@@ -43,7 +43,7 @@ def print_violations(history: History, violations: list[Violation]) -> None:
         print("the last events before the first time:", *history.events_until(broken[0].time, SHOWN_EVENTS), sep="\n")
 
 
-def judge(name: str, history: History) -> bool:
+def evaluate(name: str, history: History) -> bool:
     unexplained = history.violations
     passes = True
     for known in KNOWN_FAILURES:
@@ -73,7 +73,7 @@ def run_inside(name: str) -> bool:
         Path("violations.txt").write_text(
             "".join(f"{history.line(it.time, it.invariant.name)} {it.text}\n" for it in history.violations)
         )
-    return judge(name, history)
+    return evaluate(name, history)
 
 
 def run_isolated(name: str, work: Path) -> bool:
